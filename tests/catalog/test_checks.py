@@ -215,7 +215,7 @@ async def test_a_late_event_loop_makes_no_service_critical(monkeypatch) -> None:
 
 async def test_a_service_is_removed_when_it_was_critical_for_long_enough(monkeypatch) -> None:
     """However often it says so again; only another status begins its time anew."""
-    time, reaped = 1000.0, []
+    time, reaped = -1000.0, []  # before the limit of the test, also if the machine has just started
     loop = asyncio.get_running_loop()
     monkeypatch.setattr(loop, "time", lambda: time)
     kind = TTL(3600, deregister_after=100)
@@ -228,5 +228,5 @@ async def test_a_service_is_removed_when_it_was_critical_for_long_enough(monkeyp
         check.count(status)
     await asyncio.sleep(0)
     await asyncio.sleep(0)
-    assert reaped == [1200.0]
+    assert reaped == [-800.0]
     check.stop()

@@ -1,0 +1,137 @@
+"""Prints what programs can count on in the `gossip` that is imported, one promise a line.
+
+It runs under earlier releases, too, so it uses only what those have.
+"""
+
+import dataclasses
+import enum
+import importlib
+import inspect
+import typing
+
+import click
+
+import gossip
+import gossip.blocking
+
+PUBLIC = (
+    "gossip",
+    "gossip.blocking",
+    "gossip.catalog",
+    "gossip.catalog.blocking",
+    "gossip.consensus",
+    "gossip.consensus.blocking",
+    "gossip.consul",
+    "gossip.contrib.fastapi",
+    "gossip.contrib.prometheus",
+    "gossip.rpc",
+    "gossip.servers.dns",
+    "gossip.servers.http",
+    "gossip.sim",
+)
+
+
+def modules(*names):
+    """Those of these modules that this release has."""
+    for name in names:
+        try:
+            yield importlib.import_module(name)
+        except ModuleNotFoundError as error:
+            if not error.name.startswith("gossip."):
+                raise
+
+
+def is_ours(thing):
+    return str(getattr(thing, "__module__", None)).split(".")[0] == "gossip"
+
+
+def of_module(module):
+    defined = [
+        name
+        for name, value in vars(module).items()
+        if name[0] != "_" and getattr(value, "__module__", None) == module.__name__
+    ]
+    for name in getattr(module, "__all__", defined):
+        yield from of_value(f"{module.__name__}.{name}", getattr(module, name))
+
+
+def of_value(path, value):
+    yield path
+    if inspect.isclass(value) and is_ours(value):
+        yield from of_class(path, value)
+    elif inspect.isroutine(value) and is_ours(value):
+        yield from of_call(path, value)
+
+
+def of_class(path, kind):
+    if issubclass(kind, enum.Enum):
+        yield from (f"{path}.{member.name} is {member.value!r}" for member in kind)
+        return
+    if issubclass(kind, BaseException):  # `except` counts on these
+        yield from (f"{path} is a {base.__name__}" for base in kind.__mro__[1:])
+    if dataclasses.is_dataclass(kind):
+        yield from (f"{path}.{field.name}" for field in dataclasses.fields(kind))
+    for place, name in enumerate(getattr(kind, "__match_args__", ())):
+        yield f"{path} matches {name} at {place}"
+    for name in dir(kind):
+        value = getattr(kind, name, None)
+        if name[0] != "_" or (name.endswith("__") and inspect.isfunction(value)):
+            yield from of_value(f"{path}.{name}", value)
+
+
+def of_call(path, function):
+    for place, parameter in enumerate(inspect.signature(function).parameters.values()):
+        name, kind = parameter.name, parameter.kind
+        if kind in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY) and name != "self":
+            yield f"{path} takes {name}="
+        if kind is parameter.POSITIONAL_OR_KEYWORD and name != "self":
+            yield f"{path} takes {name} at {place}"
+        if parameter.default is not parameter.empty:
+            yield f"{path} can do without {name}"
+
+
+def of_command(path, command):
+    yield path
+    for option in command.params:
+        if isinstance(option, click.Option):
+            yield from (f"{path} {flag}" for flag in (*option.opts, *option.secondary_opts))
+    if isinstance(command, click.Group):
+        context = click.Context(command)
+        for name in command.list_commands(context):
+            yield from of_command(f"{path} {name}", command.get_command(context, name))
+
+
+def keys_of(path, value):
+    yield path
+    if isinstance(value, typing.Mapping):
+        for key in value:
+            yield from keys_of(f"{path}[{key!r}]", value[key])
+
+
+def of_running_node():
+    with gossip.blocking.Node("alone", bind="127.0.0.1:0") as node:
+        stats = node.stats()
+        for field in dataclasses.fields(stats):
+            yield from keys_of(f"stats.{field.name}", getattr(stats, field.name))
+        for module in modules("gossip.contrib.prometheus"):
+            for family in module.GossipCollector(node).collect():
+                for sample in family.samples:
+                    labels = sample.labels if family.type != "info" else sorted(sample.labels)
+                    yield f"metric {sample.name} {labels}"
+
+
+def promises():
+    for module in modules(*PUBLIC):
+        yield from of_module(module)
+    for module in modules("gossip.cli.main", "gossip.agent.main"):
+        yield from of_command("$ gossip", module.main)
+    for module in modules("gossip.agent.settings"):
+        yield from (f"setting {name}" for name in module.ALL)
+    for module in modules("gossip.servers.http.routes"):
+        for path, methods in module.WITH_GROUP.items():
+            yield from (f"{method} /v1/{path}" for method in methods)
+    yield from of_running_node()
+
+
+if __name__ == "__main__":
+    print(*sorted(set(promises())), sep="\n")

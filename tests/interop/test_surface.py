@@ -1,0 +1,40 @@
+"""Every name, argument, flag, setting, route and metric of an earlier release is still there."""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.interop.test_upgrade import FIRST, RELEASED, SECOND
+
+NO_PROMISE = (
+    # Nodes and groups make these objects; programs only get them.
+    "gossip.Subscription.__init__ ",
+    "gossip.consensus.blocking.Lead.__init__ ",
+    "gossip.consensus.blocking.Map.__init__ ",
+    "gossip.consensus.blocking.T",  # a type variable
+    # The member still comes first, and `name=` alone still names it.
+    "gossip.Node.request takes name at 1",
+    "gossip.blocking.Node.request takes name at 1",
+)
+
+
+def promises_of(site):
+    program = [sys.executable, "-P", Path(__file__).with_name("surface.py")]
+    environment = os.environ | {"PYTHONPATH": str(site)}
+    return set(subprocess.check_output(program, env=environment, text=True).splitlines())
+
+
+@pytest.mark.parametrize(
+    ("release", "samples"),
+    [
+        (FIRST, {"gossip.Node.send_event takes payload at 2", "$ gossip agent --join"}),
+        (SECOND, {"PUT /v1/kv/", "setting data_dir", "metric gossip_health_score {}"}),
+    ],
+)
+def test_today_has_all_that_a_release_had(release, samples):
+    then, today = promises_of(RELEASED / release), promises_of(os.environ["PYTHONPATH"])
+    assert samples <= then != today
+    assert [line for line in sorted(then - today) if not line.startswith(NO_PROMISE)] == []

@@ -33,6 +33,7 @@ from gossip._io.handles.subscriptions import EventsOnly, Hub, Subscription
 from gossip._io.key_sources import find_keys
 from gossip._io.reporting.history import History
 from gossip._io.reporting.misfits import STANDS_STILL, note
+from gossip._io.simulated import Simulated
 from gossip._io.stopping import TaskStopping
 from gossip._kept import Kept
 from gossip._translate import STATES, packed
@@ -165,7 +166,9 @@ class Memberlist:
         if self._driver is not None or self._opening:
             raise StateError("a node can be started only once: make a new one")
         self._hub.silent = None
-        self._hub.loop = asyncio.get_running_loop()
+        self._hub.loop = loop = asyncio.get_running_loop()
+        if isinstance(loop, Simulated):
+            self._config, self._make_driver = loop.place(self._config)
         self._opening = True
         try:
             self._driver, neighbour = await driver_at(self._config, self._driver_for)
@@ -187,6 +190,8 @@ class Memberlist:
                 await self._end_block(type(error))
             await self.close()
             raise
+        if isinstance(loop, Simulated):
+            loop.started(self)
         return self
 
     def _driver_for(self, config: Config) -> Driver:

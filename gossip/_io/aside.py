@@ -16,6 +16,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
 
+from gossip._io.simulated import Simulated
+
 T = TypeVar("T")
 
 
@@ -55,6 +57,8 @@ class Threads:
 
         Raises OSError if there is no thread to be had, as at the interpreter's exit.
         """
+        if isinstance(loop, Simulated):
+            return loop.run_in_executor(None, call)  # in place
         outcome: asyncio.Future[T] = loop.create_future()
 
         def work() -> None:

@@ -38,9 +38,9 @@ class Readiness:
     started must not say it; nor one that its pool does not let in.
     """
 
-    def __init__(self, node: gossip.Node, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, node: gossip.Node, clock: Callable[[], float] | None = None) -> None:
         self._node = node
-        self._clock = clock
+        self._clock = clock = clock or time.monotonic  # which a simulated world replaces
         self._remembers = _remembers_others(node)
         self._patience = LOST if self._remembers else ALONE
         self._alone_at = clock() + self._patience

@@ -1,4 +1,4 @@
-"""The pytest plug-in: the fixture `gossip_cluster`, and the seed of a test that failed.
+"""The pytest plug-in: `gossip_cluster`, the seeds of `gossip.sim.test`, and that of a failed test.
 
 `--gossip-seed N` repeats a run; without it the seed is made of the test's name, so that a test does
 the same each time.
@@ -32,6 +32,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--gossip-seed", type=int, default=None, help="the seed of simulated clusters")
 
 
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """A test of `gossip.sim.test` is one test for each seed."""
+    count, given = getattr(metafunc.function, "gossip_seeds", 0), metafunc.config.option.gossip_seed
+    if count:
+        seeds = range(1, count + 1) if given is None else [given]
+        metafunc.parametrize("gossip_seed", seeds, ids="seed{}".format)
+
+
 @pytest.fixture
 def gossip_cluster(request: pytest.FixtureRequest) -> ClusterFactory:
     """`gossip_cluster(5)` gives a started `gossip.sim.Simulation` of five nodes that know each
@@ -55,7 +63,8 @@ def gossip_cluster(request: pytest.FixtureRequest) -> ClusterFactory:
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Outcome, None]:
     outcome = yield
-    report, seed = outcome.get_result(), getattr(item, "gossip_seed", None)
+    report, given = outcome.get_result(), getattr(getattr(item, "callspec", None), "params", {})
+    seed = getattr(item, "gossip_seed", given.get("gossip_seed"))
     if report.failed and seed is not None:
         command = f"pytest '{item.nodeid}' --gossip-seed {seed}"
         report.sections.append(("gossip cluster", f"seed {seed}; again with: {command}"))

@@ -13,6 +13,7 @@ import gossip
 import gossip.consensus
 import gossip.consensus.blocking
 from tests.interop.engine.pool import SITE, WITHIN
+from tests.virtual.steps import steps_of_a_group
 
 sys.path.append(str(SITE))  # where gossip_raft is
 
@@ -26,6 +27,12 @@ async def alone(**settings):
         ):
             await group.wait_for_leader(timeout=WITHIN)
             yield group
+
+
+@pytest.mark.cell(1)
+async def test_the_engine_answers_as_its_model_in_virtual_time_does():
+    async with alone() as group:
+        await steps_of_a_group(group, group)
 
 
 @pytest.mark.cell(1)

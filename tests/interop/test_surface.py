@@ -3,10 +3,10 @@
 import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
+from tests.interop import surface
 from tests.interop.test_upgrade import FIRST, RELEASED, SECOND
 
 NO_PROMISE = (
@@ -22,7 +22,7 @@ NO_PROMISE = (
 
 
 def promises_of(site):
-    program = [sys.executable, "-P", Path(__file__).with_name("surface.py")]
+    program = [sys.executable, "-P", surface.__file__]
     environment = os.environ | {"PYTHONPATH": str(site)}
     return set(subprocess.check_output(program, env=environment, text=True).splitlines())
 

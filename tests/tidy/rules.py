@@ -26,6 +26,9 @@ LIBRARY: Mapping[str, frozenset[str]] = {
     "sim": frozenset({"values", "core", "keyring", "serf", "sim"}),
     "io": frozenset({"values", "core", "keyring", "serf", "io"}),
     "facade": frozenset({"values", "core", "keyring", "serf", "io", "facade"}),
+    "virtual": frozenset(
+        {"values", "core", "keyring", "serf", "sim", "io", "facade", "consensus", "virtual"}
+    ),
 }
 
 # What is built on the library, and what of each other those rooms may import. Of the library they
@@ -58,6 +61,11 @@ HELPERS = frozenset(
 SHOWN = frozenset(
     {
         ("gossip/cli/decode.py", "gossip._io.reporting.decoding.decoded"),
+        *(  # for type checkers only
+            ("gossip/sim/__init__.py", f"gossip._virtual.{name}")
+            for name in ("host.Host", "world.World", "world.test")
+        ),
+        ("gossip/_io/simulated.py", "gossip.memberlist.Memberlist"),
         ("gossip/cli/decode.py", "gossip._io.key_sources.find_keys"),
         ("gossip/cli/doctor/seed.py", "gossip._io.reporting.outside"),
         ("gossip/cli/members.py", "gossip._io.reporting.outside.pool_at"),
@@ -139,6 +147,7 @@ ROOM_OF = {
     **dict.fromkeys(("keyring", "_aead"), "keyring"),
     **dict.fromkeys(("_serf", "consul"), "serf"),
     "sim": "sim",
+    "_virtual": "virtual",
     **dict.fromkeys(("_io", "_patience"), "io"),
     **dict.fromkeys(("_api", "memberlist", "node", "blocking", "ring", "_unbuilt"), "facade"),
     **{guest: guest for guest in GUESTS},

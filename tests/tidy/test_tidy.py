@@ -77,7 +77,9 @@ def test_nothing_names_a_machine_or_a_registry() -> None:
 
 
 def test_no_test_sleeps() -> None:
-    tests = ((path, text) for path, text in PYTHON.items() if path.startswith("tests/"))
+    """Except in virtual time, where that is how a test lets time pass."""
+    real = re.compile("tests/(?!virtual/)")
+    tests = ((path, text) for path, text in PYTHON.items() if real.match(path))
     assert_none(fault for item in tests for fault in rules.sleeps(*item))
 
 

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from gossip._aead import Backend
 from gossip._checks import checked_payload, value_errors
-from gossip._core import Swim
+from gossip._core import Identities, Scratch, Swim
 from gossip._io import bounds, forks, signals
 from gossip._io.addresses import advertised
 from gossip._io.closing import close_all
@@ -59,7 +59,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_NEVER = (1 << 63) - 1
+NEVER = (1 << 63) - 1
 _MS = 1_000_000
 
 
@@ -95,15 +95,7 @@ class Driver:
         self._signals_come_here = threading.current_thread() is threading.main_thread()
         self._closed = False
         self.name_lost = False  # to another node; it closed for that
-        self.sockets: Sockets = open_sockets(config.bind_address)
-        try:
-            bound = self.sockets.address
-            self.address = advertised(bound, config.advertise_address, config.seeds)
-            self.core = self._make_core()
-        except BaseException:
-            self.sockets.close()
-            raise
-        self.endpoint = Endpoint(self.sockets.udp.fileno(), self.sockets.ipv6, self.core)
+        self._open()
         self.hub = hub
         hub.snapshot = self.snapshot
         self.reporter = Reporter(name)
@@ -111,7 +103,7 @@ class Driver:
         self._reminders = Reminders(self.reporter, self.problems)
         self._lost_in_kernel = 0
         self.requests = Requests(self.loop)
-        self.whereabouts = Whereabouts(self, config, bound)
+        self.whereabouts = Whereabouts(self, config, self.sockets.address)
         self._streams = Streams(
             self.loop,
             self.core,
@@ -128,7 +120,7 @@ class Driver:
         self.pulse = Pulse(self.loop, self._pulse_seconds(), self._on_beat)
         self._trace: Trace | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_deadline = _NEVER
+        self._timer_deadline = NEVER
         self._packets: select.epoll | None = None
         self._room: select.epoll | None = None
         self._reading_on = False
@@ -140,7 +132,23 @@ class Driver:
             self.sockets.close()
             raise
 
-    def _make_core(self) -> Swim:
+    def _open(self) -> None:
+        """Opens the sockets, and makes the core for them."""
+        config = self._config
+        self.sockets: Sockets = open_sockets(config.bind_address)
+        try:
+            bound = self.sockets.address
+            self.address = advertised(bound, config.advertise_address, config.seeds)
+            self.core = self._make_core()
+            self.core.share()  # with the other threads that look at it
+        except BaseException:
+            self.sockets.close()
+            raise
+        self.endpoint = Endpoint(self.sockets.udp.fileno(), self.sockets.ipv6, self.core)
+
+    def _make_core(
+        self, identities: Identities | None = None, scratch: Scratch | None = None
+    ) -> Swim:
         core = Swim(
             self._config.settings(),
             name=encode_name(self.name),
@@ -151,8 +159,9 @@ class Driver:
             label=self._config.label.encode(),
             cidrs=self._config.networks,
             seed=int.from_bytes(os.urandom(8), "little"),
+            identities=identities,
+            scratch=scratch,
         )
-        core.share()  # with the other threads that look at it
         self._hand_keys_to(core)
         return core
 
@@ -171,12 +180,15 @@ class Driver:
 
             self._trace = Trace(self.name, self._config, self.keyring, self.address)
             self._copy_packets_to(self._trace)
-        self._streams.listen(self.sockets.tcp)
-        self.core.start(time.monotonic_ns(), int(time.time()))
-        self._open_packets()
+        self._begin()
         self.pulse.start()
         self.layer.started()
         self.pump()
+
+    def _begin(self) -> None:
+        self._streams.listen(self.sockets.tcp)
+        self.core.start(time.monotonic_ns(), int(time.time()))
+        self._open_packets()
 
     async def close(self) -> None:
         """Stops at once, without telling the peers. After the first step it sends nothing more."""
@@ -378,7 +390,7 @@ class Driver:
     def _on_timer(self) -> None:
         # Loops may call early, uvloop by up to a millisecond: the core looks at the clock itself.
         self._timer = None
-        self._timer_deadline = _NEVER
+        self._timer_deadline = NEVER
         self._finish(self.endpoint.tick())
 
     def _read_on(self) -> None:

@@ -88,6 +88,9 @@ class UpperLayer(Protocol):
     def forked(self) -> None:
         """Called in a forked child process: the node belongs to the parent."""
 
+    def abandon(self) -> None:
+        """A simulated process has crashed: its files are closed as they are."""
+
     async def close(self) -> None:
         """The core has ended."""
 
@@ -141,6 +144,9 @@ class PlainLayer:
         return self._host.core.leave(now)
 
     def forked(self) -> None:
+        pass
+
+    def abandon(self) -> None:
         pass
 
     async def close(self) -> None:

@@ -121,6 +121,11 @@ class Recorder:
             self._timer.cancel()
             self._timer = None
 
+    def abandon(self) -> None:
+        """Closes the file without writing what waits."""
+        self.silence()
+        self._file.close()
+
     async def close(self) -> None:
         """Writes what waits, and closes the file. If the disk hangs, this does not wait for it: the
         file is closed when that write has ended."""

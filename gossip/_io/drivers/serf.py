@@ -156,6 +156,11 @@ class SerfLayer(Layer[Query]):
         if self._file is not None:
             self._file.silence()
 
+    def abandon(self) -> None:
+        for file in self.recorder, self._file:
+            if file is not None:
+                file.abandon()
+
     def stats(self) -> dict[str, int]:
         failures = 0 if self.recorder is None else self.recorder.failures
         failing = sum(file is not None and file.failing for file in (self.recorder, self._file))

@@ -323,6 +323,11 @@ class StateFile:
             self._task.cancel()
             self._task = None
 
+    def abandon(self) -> None:
+        """Closes the file without writing what waits."""
+        self.silence()
+        self._database.end()
+
     async def close(self) -> None:
         """Writes what waits, and closes the file; a disk that stands still is not waited for."""
         task, self._task = self._task, None

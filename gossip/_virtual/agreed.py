@@ -1,0 +1,121 @@
+"""What a simulated group has agreed on: its map, its sessions and its locks.
+
+The rules and the answers are those of engine/machine.go, without Consul's keys.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, NamedTuple
+
+from gossip.consensus.line import Fault
+
+KEY_MAX = 1024
+VALUE_MAX = 512 << 10
+
+Body = dict[str, Any]
+
+
+class Session(NamedTuple):
+    member: str
+    life: float
+
+
+class Agreed:
+    """Attributes:
+    changed: is set, and replaced, at each write.
+    """
+
+    def __init__(self) -> None:
+        self.sessions: dict[str, Session] = {}
+        self.changed = asyncio.Event()
+        self._index = 1
+        self._entries: dict[str, Body] = {}
+        self._queues: dict[str, list[tuple[str, int]]] = {}
+        self._fences: dict[str, int] = {}
+
+    def write(self, command: Body) -> Body:
+        """Raises Fault."""
+        self._index += 1
+        self.changed.set()
+        self.changed = asyncio.Event()
+        name, session = command.get("lock", ""), command.get("session", "")
+        ticket = session, command.get("ticket", 0)
+        if max(len(name.encode()), len(command.get("key", "").encode())) > KEY_MAX:
+            raise Fault("argument", f"a name has at most {KEY_MAX} bytes")
+        match command["op"]:
+            case "set" | "delete":
+                self._change(command)
+            case "open":
+                self.sessions[session] = Session(command["member"], command["life"] / 1000)
+            case "end":
+                self.sessions.pop(session, None)
+                for name, queue in list(self._queues.items()):
+                    self._line_up(name, [each for each in queue if each[0] != session])
+            case "lock":
+                self.check_open(session)
+                self._line_up(name, [*self._queues.get(name, ()), ticket])
+                if self._queues[name] == [ticket]:
+                    return {"version": self._index, "fence": self._index}
+            case "unlock":
+                self._line_up(name, [each for each in self._queues.get(name, ()) if each != ticket])
+            case other:
+                raise unknown(other)
+        return {"version": self._index}
+
+    def _change(self, command: Body) -> None:
+        key, value, lock = command["key"], command.get("value"), command.get("lock")
+        size = len((value or "").rstrip("=")) * 3 // 4  # it is base64
+        if size > VALUE_MAX:
+            raise Fault("argument", f"a value has at most {VALUE_MAX} bytes, not {size}")
+        if lock and self._fences.get(lock) != (fence := command["fence"]):
+            raise Fault("lost", f'lead "{lock}" with fence {fence} is over: nothing was written')
+        version = self._entry(key)["version"]
+        if (wanted := command.get("if_version", version)) != version:
+            raise Fault("conflict", f'"{key}" has version {version}, not {wanted}', version)
+        if command["op"] == "set":
+            self._entries[key] = {"key": key, "value": value, "version": self._index}
+        else:
+            self._entries.pop(key, None)
+
+    def _line_up(self, name: str, queue: list[tuple[str, int]]) -> None:
+        """The first of a queue has the lock, and a new first one gets a new fence."""
+        before = self._queues.pop(name, [])
+        if not queue:
+            self._fences.pop(name, None)
+            return
+        self._queues[name] = queue
+        if before[:1] != queue[:1]:
+            self._fences[name] = self._index
+
+    def check_open(self, session: str) -> None:
+        if session not in self.sessions:
+            raise Fault("session", f"session {session} has ended")
+
+    def _entry(self, key: str) -> Body:
+        return self._entries.get(key, {"key": key, "value": None, "version": 0})
+
+    def look(self, op: str, asked: Body) -> tuple[Any, bool]:
+        """The answer, and whether it is news to one who waits. Raises Fault."""
+        queue = self._queues.get(asked.get("lock", ""), [])
+        fence = self._fences.get(asked.get("lock", ""), 0)
+        match op:
+            case "get" | "watch":
+                entry = self._entry(asked["key"])
+                return entry, entry["version"] != asked.get("after")
+            case "list":
+                keys = sorted(key for key in self._entries if key.startswith(asked["prefix"]))
+                return [self._entries[key] for key in keys], True
+            case "who":
+                member = self.sessions[queue[0][0]].member if queue else ""
+                return {"member": member, "fence": fence}, fence != asked.get("after")
+            case "turn":
+                ticket = asked["session"], asked["ticket"]
+                if ticket not in queue:
+                    raise Fault("session", f"session {ticket[0]} has ended")
+                return {"fence": fence if queue[0] == ticket else 0}, queue[0] == ticket
+        raise unknown(op)
+
+
+def unknown(op: str) -> Fault:
+    return Fault("unknown", f"in virtual time a group has leads, jobs and its map, but no {op!r}")

@@ -1,0 +1,105 @@
+"""Runs a node on the simulator's engine, which takes the place of its sockets and its timer."""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import TYPE_CHECKING, cast
+
+from gossip._core import Swim
+from gossip._io.drivers.driver import NEVER, Driver
+from gossip._sim import PORT
+from gossip._translate import packed
+from gossip._udp import WAITING
+from gossip._virtual.host import HERE
+from gossip.members import Address
+
+if TYPE_CHECKING:
+    from gossip._io.drivers.sockets import Sockets
+    from gossip._udp import Endpoint, EndpointStats
+    from gossip._virtual.loop import Loop
+
+
+class Port:
+    """The place of one node in the engine. It has what a driver asks of sockets and endpoint."""
+
+    def __init__(self, loop: Loop) -> None:
+        self.engine = loop.network.engine
+        self.process = HERE.get()
+        self.number, host = loop.network.place_for_a_node(self.process.host)
+        self.address = Address(host, PORT)
+        self.core: Swim | None = None
+
+    def open(self, core: Swim) -> None:
+        self.core = core
+        self.engine.watch(self.number, True)
+        self.engine.start(self.number, core, packed(self.address), int(time.time()))
+
+    def flush(self) -> int:
+        if self.core is None:
+            return 0
+        self.engine.touch(self.number)
+        return WAITING if self.core.waiting else 0
+
+    def next_deadline(self) -> int:
+        return NEVER  # the engine wakes the core
+
+    def detach(self) -> None:
+        if self.core is not None:
+            self.core = None
+            (self.engine.kill if self.process.host.powered else self.engine.crash)(self.number)
+
+    close = detach
+
+    def receive_buffer(self) -> int:
+        return 0
+
+    def lost_in_kernel(self) -> int:
+        return 0
+
+    def stats(self) -> EndpointStats:
+        """The engine counts packets only for the whole network."""
+        return {
+            "packets_received": 0,
+            "packets_sent": 0,
+            "bytes_received": 0,
+            "bytes_sent": 0,
+            "receive_errors": 0,
+            "send_errors": {},
+        }
+
+
+class VirtualDriver(Driver):
+    kind = "virtual"
+
+    def _open(self) -> None:
+        self._world = cast("Loop", self.loop)
+        self._port = port = Port(self._world)
+        self.sockets, self.endpoint = cast("Sockets", port), cast("Endpoint", port)
+        self.address = port.address
+        self.core = self._make_core(port.engine.identities, port.engine.scratch)
+
+    def _hand_keys_to(self, core: Swim) -> None:
+        core.set_keys([self._aead.cipher(key) for key in self.keyring], os.urandom)  # by the seed
+
+    def _begin(self) -> None:
+        self._port.open(self.core)
+        self._port.process.remains[self._vanish] = None
+        self._world.listeners[self._port.number] = self._hear
+
+    def _hear(self) -> None:
+        """The core has events. They wait there while the process stands still."""
+        self.loop.call_soon(self.pump, context=self._port.process.context)
+
+    def pump_soon(self) -> None:
+        self._port.flush()  # all cores write into one batch, so it must be empty for the next one
+        if not self._going_on:
+            self._going_on = True
+            self.loop.call_soon(self._go_on, context=self._port.process.context)
+
+    def _vanish(self, powered: bool) -> None:
+        """The process has ended: the node says nothing more, and writes nothing more."""
+        if not self._closed:
+            self._closed = True
+            self._port.detach()
+            self.layer.abandon()

@@ -1,0 +1,88 @@
+"""A simulated machine, and the process that runs on it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any
+
+from gossip.errors import StateError
+
+if TYPE_CHECKING:
+    from gossip.node import Node
+
+
+class Process:
+    """One run of a program. Tasks and callbacks belong to the process in which they were made.
+
+    Attributes:
+        over: it has ended, and runs nothing any more.
+        thaws: until this time of the loop it stands still.
+        held: the callbacks that came while it did not run.
+        remains: what its machine cleans up at its end, such as connections. Each is told whether
+            the machine still runs.
+    """
+
+    def __init__(self, host: Host) -> None:
+        self.host = host
+        self.over = False
+        self.thaws = 0.0
+        self.held: list[Callable[[], object]] = []
+        self.remains: dict[Callable[[bool], None], None] = {}  # a set that keeps its order
+        self.tasks: dict[asyncio.Task[Any], None] = {}
+        self.main: asyncio.Task[None] | None = None
+        self.node: Any = None
+        self.begun = asyncio.Event()
+        self.context = contextvars.copy_context()
+        self.context.run(HERE.set, self)
+
+    def end(self) -> None:
+        self.over = True
+        remains, self.remains = self.remains, {}
+        for clean_up in remains:
+            clean_up(self.host.powered)
+        self.begun.set()
+
+
+HERE: contextvars.ContextVar[Process] = contextvars.ContextVar("the simulated process")
+SYSTEM = contextvars.Context()
+"""The context of what machines do by themselves, also while no process runs."""
+
+
+class Host:
+    """A machine of a `World`, with the program that it runs.
+
+    Attributes:
+        name: its host name, which works as a seed and in URLs.
+        address: its IP address.
+        clock: how many seconds its wall clock is ahead. Set it to make the clock wrong.
+    """
+
+    def __init__(self, name: str, address: str, program: Callable[[], Awaitable[object]]) -> None:
+        self.name = name
+        self.address = address
+        self.clock = 0.0
+        self.program = program
+        self.powered = True
+        self.process = Process(self)
+
+    @property
+    def running(self) -> bool:
+        """Whether its program runs."""
+        return not self.process.over
+
+    @property
+    def node(self) -> Node:
+        """The first node that its program has started since the last restart.
+
+        Raises:
+            StateError: there is none.
+        """
+        node: Node | None = self.process.node
+        if node is None:
+            raise StateError(f"the program of {self.name} has started no node")
+        return node
+
+    def __repr__(self) -> str:
+        return f"<Host {self.name}>"

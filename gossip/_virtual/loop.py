@@ -1,0 +1,272 @@
+"""The event loop of a world. Where another one would wait, it lets the engine's time pass."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import itertools
+import math
+import selectors
+import socket
+from asyncio.sslproto import SSLProtocol
+from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import replace
+from functools import partial
+from ssl import create_default_context
+from typing import TYPE_CHECKING, Any
+
+from gossip._io.simulated import Simulated
+from gossip._sim import PORT
+from gossip._virtual.driver import VirtualDriver
+from gossip._virtual.host import HERE, SYSTEM, Process
+from gossip._virtual.network import SECOND, Network
+from gossip._virtual.tcp import Connection, Ports
+from gossip.config import Config, Default
+from gossip.errors import StateError
+from gossip.members import Address, split_seed
+
+if TYPE_CHECKING:
+    from gossip._io.drivers.thread import MakeDriver
+    from gossip.memberlist import Memberlist
+
+SPINS_MAX = 1000  # turns without a pause, after which a millisecond passes
+
+
+def refusal(what: str, instead: str) -> StateError:
+    return StateError(f"{what} cannot be used in virtual time: {instead}")
+
+
+class Selector(selectors.BaseSelector):
+    """Knows no descriptor, but the one with which every loop of asyncio begins."""
+
+    def __init__(self, wait: Callable[[float | None], None]) -> None:
+        self._wait = wait
+        self._keys: dict[Any, selectors.SelectorKey] = {}
+
+    def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
+        if self._keys:
+            raise refusal("a real socket or pipe", "use asyncio's TCP connections between hosts")
+        return self._keys.setdefault(fileobj, selectors.SelectorKey(fileobj, fileobj, events, data))
+
+    def unregister(self, fileobj: Any) -> selectors.SelectorKey:
+        return self._keys.pop(fileobj)
+
+    def get_map(self) -> Mapping[Any, selectors.SelectorKey]:
+        return self._keys
+
+    def select(self, timeout: float | None = None) -> list[Any]:
+        self._wait(timeout)
+        return []
+
+
+class Task(asyncio.Task[Any]):
+    """A task whose hash is not its place in memory, so that sets of tasks have the same order in
+    each run."""
+
+    def __init__(self, number: int, work: Coroutine[Any, Any, Any], **options: Any) -> None:
+        self._number = number
+        super().__init__(work, **options)
+
+    def __hash__(self) -> int:
+        return self._number
+
+
+class Loop(asyncio.SelectorEventLoop, Simulated):
+    """Runs all processes of a world.
+
+    Attributes:
+        listeners: by the engine's numbers, what to call when a node has events.
+        slept: the seconds of `time.sleep` in a function that stands for a thread; else None.
+    """
+
+    def __init__(self, network: Network) -> None:
+        self.network = network
+        self.listeners: dict[int, Callable[[], None]] = {}
+        self.slept: float | None = None
+        self._ports = Ports(network)
+        self._connected: dict[socket.socket, Connection] = {}
+        self._unbound: list[Memberlist] = []
+        self._numbers = itertools.count(1)
+        self._spins = 0
+        super().__init__(Selector(self._wait))
+        self.set_task_factory(self._task)
+
+    # Time.
+
+    def time(self) -> float:
+        return self.network.engine.now / SECOND
+
+    def _wait(self, timeout: float | None) -> None:
+        self._spins = self._spins + 1 if timeout == 0 else 0
+        if self._spins == SPINS_MAX:  # else `while ...: await asyncio.sleep(0)` would never end
+            self._spins, timeout = 0, 0.001
+        if timeout != 0:
+            engine = self.network.engine
+            if not engine.run(engine.now + math.ceil((timeout or 1.0) * SECOND)):
+                for number in engine.waiting():
+                    self.listeners[number]()
+
+    # Processes.
+
+    def _task(self, _: object, work: Any, **options: Any) -> Task:
+        task = Task(next(self._numbers), work, loop=self, **options)
+        context = options.get("context")
+        process = HERE.get(None) if context is None else context.get(HERE)
+        if process is not None:
+            process.tasks[task] = None
+            task.add_done_callback(process.tasks.pop, context=SYSTEM)
+        return task
+
+    def call_soon(  # type: ignore[override]
+        self, callback: Any, *args: Any, context: Any = None
+    ) -> asyncio.Handle:
+        handle: asyncio.Handle = self._planned(super().call_soon, callback, args, context)
+        return handle
+
+    def call_at(  # type: ignore[override]
+        self, when: float, callback: Any, *args: Any, context: Any = None
+    ) -> asyncio.TimerHandle:
+        handle: asyncio.TimerHandle = self._planned(
+            partial(super().call_at, when), callback, args, context
+        )
+        return handle
+
+    def _planned(
+        self,
+        plan: Callable[..., Any],
+        callback: Any,
+        args: Any,
+        context: contextvars.Context | None,
+    ) -> Any:
+        """Plans a callback that waits while its process does not run."""
+        context = contextvars.copy_context() if context is None else context
+        process = context.get(HERE)
+        if process is None:
+            return plan(callback, *args, context=context)
+
+        def step() -> None:
+            if process.over or process.thaws:
+                process.held.append(partial(plan_again, step, context=context))
+            elif not handle.cancelled():
+                callback(*args)
+
+        plan_again, handle = super().call_soon, plan(step, context=context)
+        return handle
+
+    def release(self, process: Process) -> None:
+        """Lets a process go on that stood still."""
+        held, process.held, process.thaws = process.held, [], 0.0
+        for plan_again in held:
+            plan_again()
+
+    def run_in_executor(  # type: ignore[override]
+        self, executor: Any, func: Any, *args: Any
+    ) -> asyncio.Future[Any]:
+        """Calls the function in place. Its result comes as much later as it has slept."""
+        future, self.slept = self.create_future(), 0.0
+        try:
+            settle = partial(future.set_result, contextvars.copy_context().run(func, *args))
+        except Exception as error:
+            settle = partial(future.set_exception, error)
+        finally:
+            slept, self.slept = self.slept, None
+        self.call_later(slept, lambda: None if future.done() else settle())
+        return future
+
+    def add_signal_handler(self, *_: Any) -> None:  # type: ignore[override]
+        pass  # no signal comes to a simulated process
+
+    # Nodes.
+
+    def place(self, config: Config) -> tuple[Config, MakeDriver]:
+        """Every node has the engine's port. Nodes that were given no address and no seed find each
+        other, as they do on one machine."""
+        seeds = []
+        for seed in config.seeds:
+            name, host, _ = split_seed(seed)
+            seeds.append(f"{name}/{Address(host, PORT)}".removeprefix("/"))
+        if not seeds and isinstance(config.bind, Default):
+            running = [node for node in self._unbound if node._driver and not node._driver.closed]
+            seeds = [str(node.address) for node in running[:1]]
+        if config.bind_address.port not in (0, PORT):
+            config = replace(config, bind=str(Address(config.bind_address.host, PORT)))
+        return replace(config, seeds=seeds), VirtualDriver
+
+    def started(self, node: Memberlist) -> None:
+        if isinstance(node.config.bind, Default):
+            self._unbound.append(node)
+        process = HERE.get()
+        if process.node is None:
+            process.node = node
+            process.begun.set()
+
+    # Connections.
+
+    async def sock_connect(self, sock: Any, address: Any) -> None:
+        """The socket stays unused: it only stands for the connection until it gets a protocol."""
+        if sock.type != socket.SOCK_STREAM or sock.family == socket.AF_UNIX:
+            raise refusal("a socket that is not TCP", "only nodes send datagrams")
+        for closed in [each for each in self._connected if each.fileno() < 0]:
+            self._connected.pop(closed).close()
+        self._connected[sock] = await self._connect(*address[:2])
+
+    async def _connect(self, host: str, port: int) -> Connection:
+        return await self._ports.connect(Address(self.network.address_of(host), int(port)))
+
+    async def create_connection(
+        self,
+        protocol_factory: Callable[[], Any],
+        host: Any = None,
+        port: Any = None,
+        *,
+        ssl: Any = None,
+        sock: Any = None,
+        server_hostname: str | None = None,
+        **_: Any,
+    ) -> tuple[Any, Any]:
+        if sock is None:
+            connection = await self._connect(host, port)
+        elif sock in self._connected:
+            connection = self._connected.pop(sock)
+            sock.close()
+        else:
+            raise refusal("a real socket", "give host and port")
+        protocol = protocol_factory()
+        if not ssl:
+            connection.attach(protocol)
+            return connection, protocol
+        context, done = create_default_context() if ssl is True else ssl, self.create_future()
+        tls = SSLProtocol(self, protocol, context, done, False, server_hostname or host)
+        transport = tls._app_transport
+        connection.attach(tls)
+        try:
+            await done
+        except BaseException:
+            connection.abort()
+            raise
+        return transport, protocol
+
+    async def create_server(  # type: ignore[override]
+        self,
+        protocol_factory: Callable[[], Any],
+        host: Any = None,
+        port: Any = None,
+        *,
+        ssl: Any = None,
+        sock: Any = None,
+        **_: Any,
+    ) -> asyncio.AbstractServer:
+        if sock is not None:
+            raise refusal("a real socket", "give host and port")
+
+        def accept(connection: Connection) -> None:
+            protocol = protocol_factory()
+            if ssl is not None:
+                protocol = SSLProtocol(self, protocol, ssl, None, True)  # type: ignore[arg-type]
+            connection.attach(protocol)
+
+        address = self.network.address_of(host) if host and isinstance(host, str) else "0.0.0.0"
+        return self._ports.listen(address, int(port or 0), accept)
+
+    async def create_datagram_endpoint(self, *_: Any, **__: Any) -> Any:
+        raise refusal("UDP", "only nodes send datagrams")

@@ -1,0 +1,136 @@
+"""The machines of a world and the ways between them, for nodes and for connections alike."""
+
+from __future__ import annotations
+
+import ipaddress
+import random
+import socket
+from collections.abc import Iterable, Sequence
+
+from gossip._sim import Engine
+from gossip._virtual.host import HERE, Host
+from gossip.errors import ArgumentError
+
+SECOND = 1_000_000_000
+NODES_MAX = 1024
+SIDES_MAX = 64
+LOOPBACK_DELAY = 1e-5
+
+
+class Network:
+    """The engine carries what nodes send. Connections of programs ask this class, which has told
+    the engine the same."""
+
+    def __init__(self, seed: int) -> None:
+        self.engine = Engine(seed, NODES_MAX)
+        self.random = random.Random(f"network {seed}")
+        self._named: dict[str, Host] = {}
+        self._at: dict[str, Host] = {}
+        self._places: dict[Host, list[tuple[int, str]]] = {}
+        self._sides: dict[Host, int] = {}
+        self._blocked: dict[tuple[Host, Host], bool] = {}  # whether the firewall rejects
+        self._delay = (0.0001, 0.001)
+        self.set(0, self._delay, 0)
+
+    # Machines.
+
+    def new_address(self) -> str:
+        return str(ipaddress.ip_address(self.engine.new_address()))
+
+    def add(self, host: Host) -> None:
+        if host.name in self._named:
+            raise ArgumentError(f"there is a host {host.name!r} already: use restart")
+        self._named[host.name] = self._at[host.address] = host
+        self._places[host] = []
+
+    def place_for_a_node(self, host: Host) -> tuple[int, str]:
+        """The engine's number and the address for one more node. The engine has one port at an
+        address, so each further node of a host gives it a further address."""
+        places = self._places[host]
+        for number, address in places:
+            if not self.engine.is_up(number):
+                return number, address
+        address = self.new_address() if places else host.address
+        places.append((self.engine.add(), address))
+        self._at[address] = host
+        self._tell_the_engine()
+        return places[-1]
+
+    def numbers_of(self, host: Host) -> list[int]:
+        return [number for number, _ in self._places[host]]
+
+    def address_of(self, name: str) -> str:
+        """Raises `socket.gaierror`, as a name server makes `getaddrinfo` do."""
+        if name in self._named:
+            return self._named[name].address
+        try:
+            return str(ipaddress.ip_address("127.0.0.1" if name == "localhost" else name))
+        except ValueError:
+            raise socket.gaierror(socket.EAI_NONAME, "no simulated host has this name") from None
+
+    def host_at(self, address: str) -> Host | None:
+        ip = ipaddress.ip_address(address)
+        return HERE.get().host if ip.is_loopback or ip.is_unspecified else self._at.get(address)
+
+    # Faults.
+
+    def set(self, loss: float, delay: tuple[float, float] | None, duplicates: float) -> None:
+        self._loss, self._delay = loss, delay or self._delay
+        self.engine.network(loss=loss, duplicates=duplicates)
+        low, high = (round(seconds * SECOND) for seconds in self._delay)
+        self.engine.delay("uniform", low, high)
+
+    def partition(self, groups: Sequence[Iterable[Host]]) -> None:
+        if not 2 <= len(groups) <= SIDES_MAX:
+            raise ArgumentError(f"a partition has 2 to {SIDES_MAX} groups, not {len(groups)}")
+        self._sides = {host: side for side, group in enumerate(groups) for host in group}
+        self._tell_the_engine()
+
+    def block(self, sources: Iterable[Host], targets: Sequence[Host], rejects: bool) -> None:
+        pairs = [(one, other) for one in sources for other in targets if one is not other]
+        self._blocked |= dict.fromkeys(pairs, rejects)
+        self._tell_the_engine()
+
+    def heal(self) -> None:
+        self._sides, self._blocked = {}, {}
+        self._tell_the_engine()
+
+    def _tell_the_engine(self) -> None:
+        engine, sides = self.engine, range(max(self._sides.values(), default=0) + 1)
+        engine.heal()
+        for host, side in self._sides.items():
+            for number in self.numbers_of(host):
+                engine.side(number, side)
+        for one in sides:
+            for other in sides:
+                if one != other:
+                    engine.cut(one, other)
+        for (source, target), rejects in self._blocked.items():
+            for one in self.numbers_of(source):
+                for other in self.numbers_of(target):
+                    engine.link(one, other, datagrams=False, streams=False, rejects=rejects)
+
+    # What becomes of a packet.
+
+    def leads(self, source: Host, target: Host) -> bool:
+        """Whether there is a way from one to the other."""
+        return (
+            source.powered
+            and target.powered
+            and self._sides.get(source, 0) == self._sides.get(target, 0)
+            and (source, target) not in self._blocked
+            and (self._loss < 1 or source is target)
+        )
+
+    def connects(self, one: Host, other: Host) -> bool:
+        """Whether there is a way there and back."""
+        return self.leads(one, other) and self.leads(other, one)
+
+    def rejects(self, source: Host, target: Host) -> bool:
+        return self._blocked.get((source, target), False)
+
+    def loses(self, source: Host, target: Host) -> bool:
+        return source is not target and self.random.random() < self._loss
+
+    def delay(self, source: Host, target: Host) -> float:
+        return LOOPBACK_DELAY if source is target else self.random.uniform(*self._delay)

@@ -1,0 +1,142 @@
+"""Keeps the real machine out of a world: its clocks, its randomness, its threads and sockets.
+
+Python has no other door to these than the names in its modules, so those are replaced while a world
+runs. Other threads of the test, such as one that watches its time, still get the real ones.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import random
+import signal
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any, NoReturn
+
+from gossip._virtual.host import HERE
+from gossip._virtual.loop import Loop, refusal
+from gossip._virtual.network import SECOND
+from gossip._virtual.tcp import failure
+from gossip.sim.simulation import BEGIN
+
+
+def monotonic_ns(loop: Loop) -> int:
+    return loop.network.engine.now + round((loop.slept or 0) * SECOND)
+
+
+def wall_ns(loop: Loop) -> int:
+    process = HERE.get(None)
+    ahead = 0.0 if process is None else process.host.clock
+    return BEGIN * SECOND + monotonic_ns(loop) + round(ahead * SECOND)
+
+
+def clock_gettime(loop: Loop, clock: int) -> float:
+    return (wall_ns if clock == time.CLOCK_REALTIME else monotonic_ns)(loop) / SECOND
+
+
+def sleep(loop: Loop, seconds: float) -> None:
+    if loop.slept is None:
+        raise refusal("time.sleep on the event loop", "use asyncio.sleep, or world.stall")
+    loop.slept += seconds
+
+
+def getaddrinfo(
+    loop: Loop, host: Any, port: Any, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0
+) -> list[Any]:
+    address = loop.network.address_of(
+        host.decode() if isinstance(host, bytes) else host or "0.0.0.0"
+    )
+    if flags & socket.AI_NUMERICHOST and address != host:
+        raise socket.gaierror(socket.EAI_NONAME, "it is a name, not an address")
+    return [(socket.AF_INET, type or socket.SOCK_STREAM, proto, "", (address, int(port or 0)))]
+
+
+def bind(loop: Loop, sock: socket.socket, place: Any) -> None:
+    """Binds nothing, but answers the question whether this host has an address."""
+    network = loop.network
+    if sock.family == socket.AF_UNIX:
+        raise refusal("a Unix socket", "use TCP")
+    if network.host_at(network.address_of(place[0] or "0.0.0.0")) is not HERE.get().host:
+        raise failure(errno.EADDRNOTAVAIL)
+
+
+def refuse(what: str, instead: str) -> Callable[..., NoReturn]:
+    def refused(*_: object, **__: object) -> NoReturn:
+        raise refusal(what, instead)
+
+    return refused
+
+
+def stand_ins(seed: int) -> list[tuple[object, str, Callable[..., Any]]]:
+    """Owner, name, and what is called instead, with the loop as its first argument."""
+    draws = random.Random(f"system {seed}")
+    no_socket = refuse("a real socket", "use asyncio's connections, or a client built on them")
+    no_process = refuse("another process", "give its work to a host, with world.start")
+    return [
+        (time, "monotonic_ns", monotonic_ns),
+        (time, "monotonic", lambda loop: monotonic_ns(loop) / SECOND),
+        (time, "perf_counter_ns", monotonic_ns),
+        (time, "perf_counter", lambda loop: monotonic_ns(loop) / SECOND),
+        (time, "time_ns", wall_ns),
+        (time, "time", lambda loop: wall_ns(loop) / SECOND),
+        (time, "clock_gettime", clock_gettime),
+        (time, "sleep", sleep),
+        (os, "urandom", lambda _, size: draws.randbytes(size)),
+        (random, "_urandom", lambda _, size: draws.randbytes(size)),  # that of `secrets`
+        (socket, "gethostname", lambda _: HERE.get().host.name),
+        (socket, "getaddrinfo", getaddrinfo),
+        (socket.socket, "bind", bind),
+        *(
+            (socket.socket, name, no_socket)
+            for name in ("connect", "connect_ex", "listen", "sendto")
+        ),
+        (signal, "signal", lambda _, number, handler: signal.getsignal(number)),
+        (
+            threading.Thread,
+            "start",
+            refuse("a thread", "asyncio.to_thread works, and runs in place"),
+        ),
+        (subprocess.Popen, "__init__", no_process),
+        (os, "fork", no_process),
+    ]
+
+
+@contextmanager
+def replaced(owner: object, name: str, value: object) -> Iterator[None]:
+    inherited, before = name not in vars(owner), getattr(owner, name)
+    setattr(owner, name, value)
+    try:
+        yield
+    finally:
+        if inherited:
+            delattr(owner, name)
+        else:
+            setattr(owner, name, before)
+
+
+def in_worlds(real: Callable[..., Any], virtual: Callable[..., Any]) -> Callable[..., Any]:
+    """One or the other, by who calls. A module that was imported meanwhile may keep it for ever."""
+
+    def either(*arguments: Any, **options: Any) -> Any:
+        loop = asyncio._get_running_loop()
+        if isinstance(loop, Loop):
+            return virtual(loop, *arguments, **options)
+        return real(*arguments, **options)
+
+    return either
+
+
+@contextmanager
+def kept_out(seed: int) -> Iterator[None]:
+    with ExitStack() as stack:
+        stack.callback(random.setstate, random.getstate())
+        random.seed(seed)
+        for owner, name, virtual in stand_ins(seed):
+            stack.enter_context(replaced(owner, name, in_worlds(getattr(owner, name), virtual)))
+        yield

@@ -1,0 +1,325 @@
+"""TCP for the programs of a world: bytes arrive late, in order, or not at all.
+
+A segment that is lost is sent again after pauses that double, as on Linux, until the connection
+times out. It knows no congestion and no size of segments.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import socket
+from collections import deque
+from collections.abc import Callable
+from typing import Any
+
+from gossip._virtual.host import HERE, SYSTEM, Host
+from gossip._virtual.network import Network
+from gossip.members import Address
+
+FIRST_PAUSE = 0.2
+LAST_PAUSE = 120.0
+TRIES = 15  # net.ipv4.tcp_retries2: a quarter of an hour
+SYN_TRIES = 6  # net.ipv4.tcp_syn_retries: two minutes
+WINDOW = 256 << 10  # bytes that may be unread before the writer is told to wait
+
+END, RESET = "end", "reset"
+Segment = bytes | str
+
+
+def failure(number: int) -> OSError:
+    return OSError(number, os.strerror(number))
+
+
+class Socket:
+    """What `get_extra_info("socket")` gives: it tells addresses, and takes any option."""
+
+    family, type, proto = socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP
+
+    def __init__(self, own: Address, peer: Address | None = None) -> None:
+        self._own, self._peer = own, peer
+
+    def getsockname(self) -> tuple[str, int]:
+        return self._own.host, self._own.port
+
+    def getpeername(self) -> tuple[str, int]:
+        if self._peer is None:
+            raise failure(errno.ENOTCONN)
+        return self._peer.host, self._peer.port
+
+    def fileno(self) -> int:
+        return -1
+
+    def setsockopt(self, *_: object) -> None:
+        pass
+
+
+class Connection(asyncio.Transport):
+    """One end of a connection. The machine sends and receives; the process hears of it when it
+    runs."""
+
+    _start_tls_compatible = True  # which `loop.start_tls` asks for
+    peer: Connection
+
+    def __init__(self, network: Network, host: Host, own: Address, peer: Address) -> None:
+        sock = Socket(own, peer)
+        names = {"sockname": sock.getsockname(), "peername": sock.getpeername()}
+        super().__init__({"socket": sock, **names})
+        self._loop, self._network = asyncio.get_running_loop(), network
+        self._host, self._process = host, host.process
+        self._protocol: Any = None
+        self._unsent: deque[Segment] = deque()
+        self._arrived: deque[Segment] = deque()
+        self._unread = 0  # of what this end wrote
+        self._last_arrival = 0.0
+        self._reading, self._writer_waits = True, False
+        self._ended = self._closing = self._gone = False
+        self._process.remains[self._process_ended] = None
+
+    def attach(self, protocol: asyncio.BaseProtocol) -> None:
+        self._protocol = protocol
+        protocol.connection_made(self)
+        self._in_process(self._read)
+
+    def _in_process(self, call: Callable[..., None], *arguments: object) -> None:
+        self._loop.call_soon(call, *arguments, context=self._process.context)
+
+    # What programs call.
+
+    def get_protocol(self) -> Any:
+        return self._protocol
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        self._protocol = protocol
+
+    def is_closing(self) -> bool:
+        return self._closing
+
+    def is_reading(self) -> bool:
+        return self._reading and not self._closing
+
+    def pause_reading(self) -> None:
+        self._reading = False
+
+    def resume_reading(self) -> None:
+        self._reading = True
+        self._in_process(self._read)
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        pass  # the window decides
+
+    def get_write_buffer_limits(self) -> tuple[int, int]:
+        return 0, 0
+
+    def get_write_buffer_size(self) -> int:
+        return max(0, self._unread - WINDOW)
+
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        if self._closing or not data:
+            return
+        if self._ended:
+            raise RuntimeError("cannot write after write_eof()")
+        data = bytes(data)
+        self._unread += len(data)
+        self._send(data)
+        if self._unread > WINDOW and not self._writer_waits:
+            self._writer_waits = True
+            self._protocol.pause_writing()
+
+    def write_eof(self) -> None:
+        if not self._ended and not self._closing:
+            self._ended = True
+            self._send(END)
+
+    def close(self) -> None:
+        self.write_eof()
+        self._lose(None)
+
+    def abort(self) -> None:
+        if not self._closing:
+            self._send(RESET)
+            self._lose(None)
+
+    def _force_close(self, error: Exception | None) -> None:
+        """What asyncio's TLS calls instead of `abort`."""
+        self.abort()
+
+    def _lose(self, error: OSError | None) -> None:
+        if self._closing:
+            return
+        self._closing = True
+        self._process.remains.pop(self._process_ended, None)
+        if any(isinstance(segment, bytes) for segment in self._arrived):
+            self._send(RESET)  # or the peer would wait for ever until these are read
+        self._arrived.clear()
+        if self._protocol is not None:
+            self._in_process(self._protocol.connection_lost, error)
+
+    def _process_ended(self, powered: bool) -> None:
+        if not powered:
+            self._unsent.clear()
+            self._gone = True
+        self.close()
+
+    # The machine.
+
+    def _send(self, segment: Segment) -> None:
+        if not self._gone:
+            self._unsent.append(segment)
+            if len(self._unsent) == 1:
+                self._transmit(0)
+
+    def _transmit(self, tries: int) -> None:
+        network, source, target = self._network, self._host, self.peer._host
+        while self._unsent and network.connects(source, target):
+            if network.loses(source, target):
+                break
+            # Timers of one moment have no order, so each segment comes a little after the last.
+            at = self._loop.time() + network.delay(source, target)
+            self._last_arrival, tries = max(at, self._last_arrival + 1e-8), 0
+            self._in_system(self._last_arrival, self.peer._arrive, self._unsent.popleft())
+        if self._unsent and tries == TRIES:
+            self._unsent.clear()
+            self._gone = True
+            self._lose(failure(errno.ETIMEDOUT))
+        elif self._unsent:
+            pause = min(FIRST_PAUSE * 2**tries, LAST_PAUSE)
+            self._in_system(self._loop.time() + pause, self._transmit, tries + 1)
+
+    def _in_system(self, at: float, call: Callable[[Any], None], argument: object) -> None:
+        self._loop.call_at(at, call, argument, context=SYSTEM)
+
+    def _arrive(self, segment: Segment) -> None:
+        if not self._closing:
+            self._arrived.append(segment)
+            self._in_process(self._read)
+        elif isinstance(segment, bytes):  # nobody has this connection any more
+            self._gone = not self._host.powered
+            self._send(RESET)
+
+    # The process.
+
+    def _read(self) -> None:
+        while self._arrived and self.is_reading() and self._protocol is not None:
+            segment = self._arrived.popleft()
+            if isinstance(segment, bytes):
+                self._hand_over(segment)
+            elif segment == RESET:
+                self._unsent.clear()
+                self._arrived.clear()
+                self._lose(failure(errno.ECONNRESET))
+            elif not self._protocol.eof_received():
+                self.close()
+
+    def _hand_over(self, data: bytes) -> None:
+        protocol, size = self._protocol, len(data)
+        if isinstance(protocol, asyncio.BufferedProtocol):
+            room = memoryview(protocol.get_buffer(size))
+            if len(room) < size:
+                size = len(room)
+                self._arrived.appendleft(data[size:])
+            room[:size] = data[:size]
+            protocol.buffer_updated(size)
+        else:
+            protocol.data_received(data)
+        self.peer._unread -= size
+        if self.peer._writer_waits:
+            self.peer._in_process(self.peer._write_on)
+
+    def _write_on(self) -> None:
+        if self._writer_waits and self._unread <= WINDOW and not self._closing:
+            self._writer_waits = False
+            self._protocol.resume_writing()
+
+
+class Server(asyncio.AbstractServer):
+    """A port at which a process listens."""
+
+    def __init__(self, ports: Ports, place: Address, accept: Callable[[Connection], None]) -> None:
+        self.process, self.place, self.accept = HERE.get(), place, accept
+        self.sockets: tuple[Socket, ...] = (Socket(place),)
+        self._ports, self._loop = ports, asyncio.get_running_loop()
+        self._closed = asyncio.Event()
+        self.process.remains[self._process_ended] = None
+
+    def _process_ended(self, powered: bool) -> None:
+        self.close()
+
+    def close(self) -> None:
+        if not self._closed.is_set():
+            self._closed.set()
+            self.sockets = ()
+            del self._ports.servers[self.process.host, self.place.port]
+
+    def get_loop(self) -> asyncio.AbstractEventLoop:
+        return self._loop
+
+    def is_serving(self) -> bool:
+        return not self._closed.is_set()
+
+    async def start_serving(self) -> None:
+        pass
+
+    async def serve_forever(self) -> None:
+        try:
+            await self._closed.wait()
+        finally:
+            self.close()
+
+    async def wait_closed(self) -> None:
+        await self._closed.wait()
+
+
+class Ports:
+    """Who listens where in a world, and how connections come about."""
+
+    def __init__(self, network: Network) -> None:
+        self._network = network
+        self.servers: dict[tuple[Host, int], Server] = {}
+        self._last = 0
+
+    def _free(self, host: Host) -> int:
+        while True:
+            self._last += 1
+            port = 32768 + self._last % 28000
+            if (host, port) not in self.servers:
+                return port
+
+    def listen(self, address: str, port: int, accept: Callable[[Connection], None]) -> Server:
+        host = HERE.get().host
+        if self._network.host_at(address) is not host:
+            raise failure(errno.EADDRNOTAVAIL)
+        if (host, port) in self.servers:
+            raise failure(errno.EADDRINUSE)
+        server = Server(self, Address(address, port or self._free(host)), accept)
+        self.servers[host, server.place.port] = server
+        return server
+
+    async def connect(self, to: Address) -> Connection:
+        network, source = self._network, HERE.get().host
+        target = await self._reach(source, network.host_at(to.host))
+        server, on_loopback = self.servers.get((target, to.port)), to.host.startswith("127.")
+        if server is None or server.place.host not in ("0.0.0.0", "::", to.host):
+            raise failure(errno.ECONNREFUSED)
+        own = Address(to.host if on_loopback else source.address, self._free(source))
+        near, far = Connection(network, source, own, to), Connection(network, target, to, own)
+        near.peer, far.peer = far, near
+        far._in_process(server.accept, far)
+        return near
+
+    async def _reach(self, source: Host, target: Host | None) -> Host:
+        """The first two steps of the handshake."""
+        network = self._network
+        for tries in range(SYN_TRIES + 1):
+            if target is not None and network.rejects(source, target):
+                raise failure(errno.ECONNREFUSED)
+            if target and network.connects(source, target) and not network.loses(source, target):
+                await asyncio.sleep(network.delay(source, target) + network.delay(target, source))
+                if target.powered:
+                    return target
+            await asyncio.sleep(2**tries)
+        raise failure(errno.ETIMEDOUT)

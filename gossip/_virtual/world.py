@@ -1,0 +1,323 @@
+"""`World`: hosts that run programs, the faults that a test causes, and `test`, which makes one."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import inspect
+import logging
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from typing import Any, TypeVar
+
+import gossip.consensus.group
+from gossip._virtual import outside, raft
+from gossip._virtual.host import SYSTEM, Host, Process
+from gossip._virtual.loop import Loop
+from gossip._virtual.network import SECOND, Network
+from gossip.errors import ArgumentError, StateError
+from gossip.sim.simulation import NotSo
+
+T = TypeVar("T")
+
+LIMIT = 4 * 3600.0
+END_SECONDS = 120.0  # for programs to end after the test
+
+
+class World:
+    """Machines, a network and a clock, all simulated. The same seed gives the same run.
+
+    `gossip.sim.test` makes one for each seed. Without pytest, call `play`.
+
+    Args:
+        seed: of everything random.
+
+    Attributes:
+        hosts: all hosts, in the order in which they began.
+    """
+
+    def __init__(self, seed: int = 1) -> None:
+        self.seed = seed
+        self.hosts: list[Host] = []
+        self._network = Network(seed)
+        self._began = self._network.engine.now
+        self._processes: list[Process] = []
+        self._loop: Loop | None = None
+
+    def play(self, story: Callable[[World], Awaitable[T]], *, within: float = LIMIT) -> T:
+        """Runs a coroutine function in virtual time, and returns its result.
+
+        It gets this world, and runs on a host of its own, which is called `test`. At its end all
+        programs are cancelled. If a program raises an error, this raises it.
+
+        Raises:
+            NotSo: it did not end within so many virtual seconds.
+            StateError: the world was played before, or an event loop runs already.
+        """
+        if self._loop is not None or asyncio._get_running_loop() is not None:
+            raise StateError("a world is played once, and by a function that is not async")
+        self._loop = loop = Loop(self._network)
+        self._outcome: asyncio.Future[Any] = loop.create_future()
+
+        async def tell() -> None:
+            result = await story(self)
+            if not self._outcome.done():
+                self._outcome.set_result(result)
+
+        engine = functools.partial(raft.Engine, self._network, {})
+        with (
+            outside.kept_out(self.seed),
+            outside.replaced(gossip.consensus.group, "Engine", engine),
+        ):
+            try:
+                self._begin(self._add("test", tell))
+                late = NotSo(f"the test did not end within {within:g} s of virtual time")
+                loop.call_later(within, self._fail, late, context=SYSTEM)
+                result: T = loop.run_until_complete(self._outcome)
+                return result
+            finally:
+                self._end(loop)
+
+    def _fail(self, error: BaseException) -> None:
+        if not self._outcome.done():
+            error.add_note(f"at {self.now:.3f} s of virtual time, with seed {self.seed}")
+            self._outcome.set_exception(error)
+
+    def _end(self, loop: Loop) -> None:
+        """Lets all tasks unwind, those of crashed processes too, with no network and no log."""
+        self._outcome.cancel()
+        silenced = logging.root.manager.disable
+        logging.disable()
+        try:
+            for process in self._processes:
+                process.end()
+            for task in sorted(asyncio.all_tasks(loop), key=hash):
+                task.cancel()
+            for process in self._processes:
+                process.over = False
+                loop.release(process)
+            loop.run_until_complete(_cancel(lambda: asyncio.all_tasks(loop)))
+            loop.run_until_complete(loop.shutdown_asyncgens())
+        finally:
+            logging.disable(silenced)
+            loop.close()
+
+    # Programs.
+
+    def start(self, program: Callable[..., Awaitable[object]], name: str, *more: object) -> Host:
+        """Starts `program(name, *more)` on a new host of this name, and returns at once.
+
+        Raises:
+            ArgumentError: there is a host of this name.
+        """
+        host = self._add(name, lambda: program(name, *more))
+        self.hosts.append(host)
+        self._begin(host)
+        return host
+
+    async def run(
+        self, program: Callable[..., Awaitable[object]], name: str, *more: object
+    ) -> Host:
+        """As `start`, but waits until the program has started a node, or has ended."""
+        host = self.start(program, name, *more)
+        await host.process.begun.wait()
+        return host
+
+    def _add(self, name: str, program: Callable[[], Awaitable[object]]) -> Host:
+        host = Host(name, self._network.new_address(), program)
+        self._network.add(host)
+        return host
+
+    def _begin(self, host: Host) -> None:
+        if self._loop is None or self._loop.is_closed():
+            raise StateError("the world does not run: use it in the function that `play` calls")
+        process = host.process
+        self._processes.append(process)
+        process.main = self._loop.create_task(self._live(process), context=process.context.copy())
+        process.main.add_done_callback(
+            lambda _: None if self._outcome.done() else process.end(), context=SYSTEM
+        )
+
+    async def _live(self, process: Process) -> None:
+        """Runs a program as `asyncio.run` does."""
+        try:
+            await process.host.program()
+        except asyncio.CancelledError:
+            pass
+        except BaseException as error:  # also what pytest raises to fail or skip a test
+            if not isinstance(error, SystemExit) or error.code:
+                if process.host in self.hosts:
+                    error.add_note(f"in the program of {process.host.name}")
+                self._fail(error)
+        if not self._outcome.done():
+            await _cancel(lambda: process.tasks)
+
+    # Time.
+
+    @property
+    def now(self) -> float:
+        """Seconds of virtual time since the world began."""
+        return (self._network.engine.now - self._began) / SECOND
+
+    @property
+    def trace(self) -> str:
+        """A hash of all that nodes have received: equal for equal runs."""
+        return self._network.engine.trace
+
+    async def until(
+        self, condition: Callable[[], object], *, within: float = 60.0, step: float = 0.05
+    ) -> float:
+        """Waits until the condition is true, and returns the seconds that it took.
+
+        Args:
+            condition: a function without arguments.
+            within: the most seconds of virtual time to wait.
+            step: seconds between two looks.
+
+        Raises:
+            NotSo: the condition was not true in time. It is an AssertionError.
+        """
+        began = self.now
+        while not condition():
+            if self.now - began >= within:
+                raise NotSo(f"the condition was not true within {within:g} s of virtual time")
+            await asyncio.sleep(step)
+        return self.now - began
+
+    # Faults of processes and machines.
+
+    async def stop(self, host: Host) -> None:
+        """Cancels a program, as Ctrl-C does, and waits for its end. Its node leaves the pool."""
+        main = _process_of(host).main
+        assert main is not None
+        main.cancel()
+        await self.until(lambda: not host.running, within=END_SECONDS, step=0.01)
+
+    def kill(self, host: Host) -> None:
+        """Ends a program as `kill -9` does: no `finally` runs, and its machine refuses packets."""
+        _process_of(host).end()
+
+    def crash(self, host: Host) -> None:
+        """Takes the power from a machine: it falls silent, and what is sent to it vanishes."""
+        process, host.powered = _process_of(host), False
+        process.end()
+
+    def stall(self, host: Host, seconds: float) -> None:
+        """Stops a program for this many seconds, as SIGSTOP does."""
+        process, loop, engine = _process_of(host), self._loop, self._network.engine
+        assert loop is not None
+        for number in filter(engine.is_up, self._network.numbers_of(host)):
+            engine.pause(number, round(seconds * SECOND))
+        process.thaws = thaws = max(process.thaws, loop.time() + seconds)
+        loop.call_at(
+            thaws, lambda: loop.release(process) if process.thaws == thaws else None, context=SYSTEM
+        )
+
+    async def restart(self, host: Host, *, wait: bool = True) -> None:
+        """Runs the program of a host again, after `kill` if it still runs.
+
+        Args:
+            host: the host; it keeps its name and its address.
+            wait: whether to wait as `run` does.
+        """
+        if host.running:
+            self.kill(host)
+        host.powered, host.process = True, Process(host)
+        self._begin(host)
+        if wait:
+            await host.process.begun.wait()
+
+    # Faults of the network.
+
+    def partition(self, *groups: Iterable[Host]) -> None:
+        """Cuts the network: hosts reach only those of their own group.
+
+        Hosts that are in no group, and the test itself, are with the first one.
+        """
+        self._network.partition(groups)
+
+    def block(
+        self, sources: Iterable[Host], targets: Iterable[Host], *, rejects: bool = False
+    ) -> None:
+        """Stops everything from the sources to the targets, but not the other way.
+
+        Args:
+            sources: hosts.
+            targets: hosts.
+            rejects: True: the senders get an error, as from a firewall that refuses. False: packets
+                vanish.
+        """
+        self._network.block(sources, list(targets), rejects)
+
+    def heal(self) -> None:
+        """Ends all partitions and blocks."""
+        self._network.heal()
+
+    def network(
+        self, *, loss: float = 0, delay: tuple[float, float] | None = None, duplicates: float = 0
+    ) -> None:
+        """Sets how bad the network is from now on.
+
+        Args:
+            loss: part of the packets that are lost, 0 to 1.
+            delay: the shortest and the longest delay in seconds; None: as before.
+            duplicates: part of the packets that arrive twice, 0 to 1.
+        """
+        self._network.set(loss, delay, duplicates)
+
+
+def _process_of(host: Host) -> Process:
+    if not host.running:
+        raise StateError(f"the program of {host.name} does not run")
+    return host.process
+
+
+async def _cancel(tasks: Callable[[], Iterable[asyncio.Task[Any]]]) -> None:
+    """Cancels all tasks but this one. Those that go on, or are made meanwhile, get two more
+    chances."""
+    for _ in range(3):
+        others = sorted((task for task in tasks() if task is not asyncio.current_task()), key=hash)
+        for task in others:
+            task.cancel()
+        if others:
+            await asyncio.wait(others, timeout=END_SECONDS)
+
+
+def test(
+    story: Callable[..., Coroutine[Any, Any, object]] | None = None,
+    *,
+    seeds: int = 10,
+    within: float = LIMIT,
+) -> Any:
+    """Makes a test of an async function, which runs in a new `World` for each seed.
+
+    The world is its first argument; pytest gives further ones, such as `tmp_path`, as usual.
+
+    Args:
+        story: the function, if `test` is used without arguments.
+        seeds: it runs with the seeds from 1 to this. `pytest --gossip-seed N` runs only that one.
+        within: the most seconds of virtual time that one run may take.
+    """
+    if story is None:
+        return functools.partial(test, seeds=seeds, within=within)
+    given = list(inspect.signature(story).parameters.values())
+    at = int(bool(given) and given[0].name == "self")
+    if not inspect.iscoroutinefunction(story) or len(given) <= at or seeds < 1:
+        raise ArgumentError("gossip.sim.test needs `async def test(world)`, and at least one seed")
+
+    def run(*arguments: Any, gossip_seed: int | None = None, **fixtures: Any) -> None:
+        for seed in range(1, seeds + 1) if gossip_seed is None else [gossip_seed]:
+            World(seed).play(
+                lambda world: story(*arguments[:at], world, *arguments[at:], **fixtures),
+                within=within,
+            )
+
+    functools.update_wrapper(run, story)
+    seed = inspect.Parameter("gossip_seed", inspect.Parameter.KEYWORD_ONLY)
+    vars(run).update(
+        __signature__=inspect.Signature([*given[:at], *given[at + 1 :], seed]), gossip_seeds=seeds
+    )
+    del vars(run)["__wrapped__"]  # or plug-ins for asyncio would take it for a coroutine
+    return run
+
+
+vars(test)["__test__"] = False  # where it is imported by its name, pytest must not run it

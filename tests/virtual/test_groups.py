@@ -1,0 +1,118 @@
+"""The model of the Raft engine keeps the promises of docs/consensus.md."""
+
+import asyncio
+import contextlib
+import random
+
+import pytest
+
+import gossip
+import gossip.sim
+from gossip.consensus import Group, LeadLost, Unfinished
+from tests.virtual.programs import pool
+from tests.virtual.steps import steps_of_a_group
+
+
+async def server(name, groups, work=None):
+    node = gossip.Node(name, seeds=["web-0", "web-1"])
+    async with node, Group(node, directory="raft") as groups[name]:
+        await (work(name, groups[name]) if work else asyncio.Event().wait())
+
+
+async def grouped(world, size=3, work=None):
+    groups = {}
+    hosts = await pool(world, size, server, groups, work)
+    await world.until(lambda: len(groups) == size and all(g.status.leader for g in groups.values()))
+    return hosts, groups
+
+
+@gossip.sim.test(seeds=2)
+async def test_it_answers_as_the_engine_does(world):
+    _, groups = await grouped(world)
+    await steps_of_a_group(groups["web-0"], groups["web-2"])
+
+
+@gossip.sim.test(seeds=3)
+async def test_a_minority_can_do_nothing_and_a_majority_goes_on(world):
+    hosts, groups = await grouped(world)
+    await groups["web-0"].map.set("a", b"1")
+    world.partition(hosts[1:], hosts[:1])
+    await groups["web-1"].map.set("a", b"2")
+    with pytest.raises(gossip.TimeoutExpired):
+        await groups["web-0"].map.get("a", timeout=10)
+    assert not groups["web-0"].status.leader
+    world.heal()
+    assert (await groups["web-0"].map.get("a")).value == b"2"
+
+
+@gossip.sim.test(seeds=1)
+async def test_the_map_outlives_a_restart_of_all_and_a_spare_replaces_a_voter(world):
+    hosts, groups = await grouped(world, 4)
+    await groups["web-3"].map.set("a", b"1")
+    for host in hosts:
+        await world.restart(host)
+    await asyncio.sleep(5)
+    assert groups["web-3"].status.voters == ("web-0", "web-1", "web-2")
+    world.crash(hosts[0])
+    await asyncio.sleep(15)
+    world.crash(hosts[1])
+    assert (await groups["web-3"].map.get("a")).value == b"1"
+
+
+@pytest.mark.parametrize(("fault", "seconds"), [("kill", 2), ("crash", 15)])
+@gossip.sim.test(seeds=5)
+async def test_the_next_one_leads_in_time(world, fault, seconds):
+    leaders = []
+
+    async def work(name, group):
+        async with group.lead("billing"):
+            leaders.append(name)
+            await asyncio.Event().wait()
+
+    hosts, _ = await grouped(world, work=work)
+    await world.until(lambda: leaders)
+    getattr(world, fault)(next(host for host in hosts if host.name == leaders[0]))
+    await world.until(lambda: len(leaders) == 2, within=seconds)
+
+
+@gossip.sim.test(seeds=10)
+async def test_no_two_lead_at_once_whatever_the_network_does(world):
+    inside, fences = set(), []
+
+    async def work(name, group):
+        while True:
+            with contextlib.suppress(LeadLost):
+                async with group.lead("billing") as lead:
+                    assert not inside
+                    inside.add(name)
+                    fences.append(lead.fence)
+                    try:
+                        await asyncio.sleep(random.uniform(0, 20))
+                    finally:
+                        inside.remove(name)
+
+    hosts, _ = await grouped(world, 4, work)
+    for _ in range(15):
+        world.network(loss=random.choice([0, 0.3]), delay=(0.001, random.choice([0.002, 0.5])))
+        world.partition(hosts, random.sample(hosts, random.randrange(3)))
+        await asyncio.sleep(random.uniform(0, 20))
+    assert len(fences) > 3
+    assert fences == sorted(set(fences))
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_job_whose_process_crashed_is_unfinished(world):
+    begun = []
+
+    async def work(name, group):
+        async def job():
+            begun.append(name)
+            await asyncio.Event().wait()
+
+        await (group.once("migrate", job) if name == "web-2" else asyncio.Event().wait())
+
+    hosts, groups = await grouped(world, work=work)
+    await world.until(lambda: begun)
+    world.crash(hosts[2])
+    with pytest.raises(Unfinished, match="web-2 began 'migrate'"):
+        await groups["web-0"].once("migrate", print)

@@ -62,6 +62,7 @@ async def costs() -> dict[str, float]:
             "look_alive": lambda: node.alive(role="web"),
             "look_member": lambda: node.member("node-7"),
             "look_services": lambda: services.find("web", passing=True),
+            "look_pick": lambda: services.pick("web", near=True),
             "look_records": lambda: node.state.find("key/"),
             "look_record": lambda: node.state["key/7"],
             "look_owner": lambda: ring.owner("user:42"),

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
+from time import monotonic
 from typing import Self
 
 import gossip
@@ -15,8 +16,9 @@ from gossip.blocking import Node
 from gossip.blocking.beside import Beside
 from gossip.blocking.twins import documented_by
 from gossip.catalog import services
-from gossip.catalog.finding import answer
+from gossip.catalog.finding import answer, lots
 from gossip.catalog.kinds import Kind
+from gossip.catalog.picking import DISTANCES_SECONDS, Lots
 from gossip.catalog.records import Check, Health, Instance, Service
 from gossip.catalog.table import of_service
 
@@ -56,6 +58,12 @@ class Services:
         question, twin = (name, tag, passing), self._twin
         found: list[Instance] = twin._kept.get(question, self._beside.call, answer, twin, question)
         return found.copy()
+
+    def pick(self, name: str, *, tag: str | None = None, near: bool = False) -> Instance | None:
+        question = "pick", name, tag, near and 1 + monotonic() // DISTANCES_SECONDS
+        twin, call = self._twin, self._beside.call
+        found: Lots[Instance] = twin._kept.get(question, call, lots, twin, name, tag, near)
+        return found.draw()
 
     def watch(
         self,

@@ -9,12 +9,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from time import monotonic
 from typing import Any
 
 import gossip
 from gossip._kept import Kept
 from gossip._text import printable
 from gossip.catalog.external import EXTERNAL, ExternalRecords, external_key
+from gossip.catalog.picking import DISTANCES_SECONDS, Lots, nearest
 from gossip.catalog.records import CHECK, SERVICE, Instance
 from gossip.catalog.table import MEMBER_EVENTS, Catalog, Topic, of_service
 from gossip.records import Change, Record, RecordChanged, RecordDeleted
@@ -64,6 +66,19 @@ class Finding:
         """
         question = name, tag, passing
         return self._kept.get(question, answer, self, question).copy()
+
+    def pick(self, name: str, *, tag: str | None = None, near: bool = False) -> Instance | None:
+        """One passing instance for this request, drawn by weight; None if no instance passes.
+
+        It never returns one on a suspected node while another is there.
+
+        Args:
+            name: the name of the service, in any case.
+            tag: only instances with this tag.
+            near: only instances that are about as near as the nearest, by `node.distance`.
+        """
+        question = "pick", name, tag, near and 1 + monotonic() // DISTANCES_SECONDS
+        return self._kept.get(question, lots, self, name, tag, near).draw()
 
     async def watch(
         self, name: str, *, tag: str | None = None, passing: bool = False
@@ -144,6 +159,7 @@ class Finding:
             partial(self._follow_members, catalog),
             partial(self._follow_records, state, ""),
             partial(self._follow_records, state.shared, EXTERNAL),
+            self._follow_suspects,
         )
         self._tasks = [asyncio.create_task(self._until_closed(each)) for each in follow]
         return catalog
@@ -223,6 +239,10 @@ class Finding:
             for prefix, change in self._external.read(RecordChanged(record)):
                 catalog.learn(prefix, change)
 
+    async def _follow_suspects(self) -> None:
+        async for _ in self.node.events(gossip.MemberSuspected, gossip.MemberRefuted):
+            self._kept.drop()
+
     async def _follow_records(self, records: gossip.State | gossip.Shared, prefix: str) -> None:
         while True:
             index = records.index
@@ -256,6 +276,27 @@ def answer(finding: Finding, question: tuple[str, str | None, bool]) -> list[Ins
     """What `find` keeps. Only the loop of the node may make it."""
     name, tag, passing = question
     return finding.look().find(name, tag=tag, passing=passing)
+
+
+def lots(finding: Finding, name: str, tag: str | None, near: bool) -> Lots[Instance]:
+    """What `pick` keeps. Only the loop of the node may make it."""
+    node, found = finding.node, finding.find(name, tag=tag, passing=True)
+    found = [each for each in found if not is_suspected(node, each)] or found
+    if near:
+        found = nearest(found, partial(distance_to, node))
+    return Lots(found, lambda each: each.service.weights[0])
+
+
+def is_suspected(node: gossip.Node, instance: Instance) -> bool:
+    member = node.member(instance.node) if instance.host.port else None
+    return member is not None and member.status is gossip.Status.SUSPECT
+
+
+def distance_to(node: gossip.Node, instance: Instance) -> float | None:
+    """The round trip to an instance in seconds; None if it is unknown."""
+    if instance.node == node.name:
+        return 0.0
+    return node.distance(instance.node) if instance.host.port else None
 
 
 def _owner(change: Change) -> str:

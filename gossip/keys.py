@@ -36,7 +36,8 @@ def generate_key(size: int = 32) -> bytes:
     """
     if size not in KEY_SIZES:
         raise KeyringError("key size must be 16, 24 or 32 bytes")
-    return secrets.token_bytes(size)
+    key = secrets.token_bytes(size)
+    return generate_key(size) if looks_chosen(key) else key  # such a key signs no certificates
 
 
 def encode_key(key: bytes) -> str:

@@ -14,6 +14,7 @@ from yarl import URL
 
 import gossip
 from gossip import node_config
+from gossip._tls.trust import identity, trust_of
 from gossip.agent.parts import Context
 from gossip.agent.settings import Own
 from gossip.agent.table import BESIDE, made, running
@@ -21,7 +22,6 @@ from gossip.catalog.records import GATEWAY
 from gossip.servers.http.reading import Refusal
 from gossip.servers.http.wan import elsewhere
 from gossip.servers.http.wan.elsewhere import Question, ThroughGateways
-from gossip.servers.http.wan.trust import identity, trust_of
 
 from ..catalog.nodes import SECONDS_MAX, node
 from ..io.nodes import SERF, SLOW_ENOUGH
@@ -175,7 +175,7 @@ class Mock:
     @asynccontextmanager
     async def of(self, member: gossip.Node) -> AsyncIterator[None]:
         """Serves, and says so in the pool."""
-        trust = trust_of(member, "lan")
+        trust = trust_of(member.keyring, "lan")
         async with await asyncio.start_server(self._serve, "127.0.0.1", 0, ssl=trust) as server:
             member.state[GATEWAY] = str(server.sockets[0].getsockname()[1]).encode()
             yield

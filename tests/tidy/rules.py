@@ -25,6 +25,7 @@ LIBRARY: Mapping[str, frozenset[str]] = {
     "serf": frozenset({"values", "core", "keyring", "serf"}),
     "sim": frozenset({"values", "core", "keyring", "serf", "sim"}),
     "io": frozenset({"values", "core", "keyring", "serf", "io"}),
+    "tls": frozenset({"values", "keyring", "tls"}),
     "facade": frozenset({"values", "core", "keyring", "serf", "io", "facade"}),
 }
 
@@ -50,6 +51,7 @@ HELPERS = frozenset(
         "_plain",
         "_settings",
         "_text",
+        "_tls",
         "_version",
     }
 )
@@ -139,6 +141,7 @@ ROOM_OF = {
     **dict.fromkeys(("keyring", "_aead"), "keyring"),
     **dict.fromkeys(("_serf", "consul"), "serf"),
     "sim": "sim",
+    "_tls": "tls",
     **dict.fromkeys(("_io", "_patience"), "io"),
     **dict.fromkeys(("_api", "memberlist", "node", "blocking", "ring", "_unbuilt"), "facade"),
     **{guest: guest for guest in GUESTS},

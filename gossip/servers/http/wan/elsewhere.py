@@ -87,7 +87,7 @@ class Elsewhere(Closing):
         self.node, self.datacenter = node, datacenter
         self._tls: ssl.SSLContext | None = None
         if node.keyring.keys:
-            from gossip.servers.http.wan.trust import Trust  # which takes long to load
+            from gossip._tls.trust import Trust  # which takes long to load
 
             self._tls = Trust(node.keyring, self.purpose, server=False)
         self._sessions: dict[bool, aiohttp.ClientSession] = {}

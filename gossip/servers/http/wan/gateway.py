@@ -14,12 +14,12 @@ from aiohttp import web
 
 import gossip
 from gossip._closing import Closing
+from gossip._tls.trust import Trust, trust_of
 from gossip.catalog.records import GATEWAY
 from gossip.servers.http.connections import Listener
 from gossip.servers.http.ready import Answer
 from gossip.servers.http.server import Server
 from gossip.servers.http.wan.elsewhere import NO_PATH, SHARED, Elsewhere, OfGateway
-from gossip.servers.http.wan.trust import Trust, trust_of
 
 
 class Resolver(Protocol):
@@ -130,7 +130,7 @@ async def open_doors(
     host, port = there.config.bind_address
     async with AsyncExitStack() as until:
         at = gossip.Address(host, port and (port + 1) % 65536)
-        trust = trust_of(there, "wan")
+        trust = trust_of(there.keyring, "wan")
         outer = GatewayServer(served, resolver, at, trust, datacenter)
         await until.enter_async_context(outer)
         until.push_async_callback(_leave, here, there)
@@ -139,7 +139,7 @@ async def open_doors(
         text = "%s: gateways reach it at ports %d and %d"
         _log.info(text, there.name, there.address.port, outer.port)
 
-        at, trust = gossip.Address(here.config.bind_address.host, 0), trust_of(here, "lan")
+        at, trust = gossip.Address(here.config.bind_address.host, 0), trust_of(here.keyring, "lan")
         if trust is None and not ip_address(at.host).is_loopback:
             text = "%s: other agents do not reach other datacentres through this one: give key_file"
             _log.warning(text, here.name)

@@ -1,0 +1,1 @@
+"""Mutual TLS: names, the authority, and who signs when."""

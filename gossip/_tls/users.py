@@ -1,0 +1,64 @@
+"""Asks the kernel which user of this machine has the other end of a TCP connection."""
+
+from __future__ import annotations
+
+import os
+import socket
+import struct
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+
+_NETLINK_SOCK_DIAG: Final = 4
+_SOCK_DIAG_BY_FAMILY: Final = 20
+_REQUEST: Final = 1
+_LISTENING: Final = 10
+_ANY: Final = 0xFFFFFFFF
+
+# The structs of linux/inet_diag.h, each after the header of a netlink message.
+_QUESTION: Final = struct.Struct("=IHHII BBxxI 2s2s16s16sIII")
+_ANSWER: Final = struct.Struct("=4xH10x xBxx 48x 12xII")
+
+
+class Owner(NamedTuple):
+    """The number of a socket's user, and the number by which the kernel knows the socket."""
+
+    user: int
+    inode: int
+
+
+def owner_of(peer: Sequence[Any] | None, own: Sequence[Any] | None) -> Owner | None:
+    """Who has the socket at `peer` that is connected to `own`.
+
+    Both addresses are as `getpeername` and `getsockname` return them. Returns None if the socket is
+    on another machine, if its program has closed it, or if the system cannot tell.
+    """
+    if sys.platform != "linux" or not peer or not own:
+        return None
+    family = socket.AF_INET6 if ":" in peer[0] else socket.AF_INET
+    try:
+        ports = (end[1].to_bytes(2) for end in (peer, own))
+        hosts = (socket.inet_pton(family, end[0]) for end in (peer, own))
+        header = _QUESTION.size, _SOCK_DIAG_BY_FAMILY, _REQUEST, 0, 0
+        question = _QUESTION.pack(
+            *header, family, socket.IPPROTO_TCP, _ANY, *ports, *hosts, 0, _ANY, _ANY
+        )
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _NETLINK_SOCK_DIAG) as kernel:
+            kernel.send(question)
+            kind, state, user, inode = _ANSWER.unpack_from(kernel.recv(512, socket.MSG_DONTWAIT))
+    except (OSError, struct.error):
+        return None
+    # A closed socket has no inode, and the kernel shows it as root's. Where no connection fits, the
+    # kernel answers with whoever listens at that port.
+    is_open = kind == _SOCK_DIAG_BY_FAMILY and inode and state != _LISTENING
+    return Owner(user, inode) if is_open else None
+
+
+def is_own(owner: Owner) -> bool:
+    """Whether this process itself has the socket. Raises OSError if that cannot be told."""
+    for name in os.listdir("/proc/self/fd"):
+        with suppress(FileNotFoundError):  # it was closed meanwhile
+            if os.readlink(f"/proc/self/fd/{name}") == f"socket:[{owner.inode}]":
+                return True
+    return False

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from gossip._tls.names import Name, domain_of
 
@@ -79,7 +80,7 @@ class Authority:
             x509.DNSName(f"{name.service}.service.{domain_of(name.datacenter)}"),
             x509.DNSName(name.host),
         ]
-        uses = [x509.ExtendedKeyUsageOID.CLIENT_AUTH, x509.ExtendedKeyUsageOID.SERVER_AUTH]
+        uses = [ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH]
         issuer = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(self._id)
         subject = _subject(f"signed by {signer!a}"[:64])
         made = (

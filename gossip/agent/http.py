@@ -13,7 +13,7 @@ import gossip
 from gossip.agent.gateway import way_elsewhere
 from gossip.agent.metrics import metrics_of
 from gossip.agent.parts import Served
-from gossip.agent.settings import Own
+from gossip.agent.settings import Own, pairs_in
 from gossip.rpc import read_auth_key
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ class HTTP(Served["Server"]):
                 raise
             raise gossip.ConfigError({"http": "needs aiohttp: pip install aiohttp"}) from None
         context, own = self.context, self.context.own
-        token, read_token = _tokens(own)
+        token, read_token, service_tokens = _tokens(own)
         tls = self._certified()
         return Server(
             context.catalogue,
@@ -39,10 +39,10 @@ class HTTP(Served["Server"]):
             datacenter=own.datacenter,
             token=token,
             read_token=read_token,
+            service_tokens=service_tokens,
             tls=tls,
             plaintext=own.http_plaintext,
             scripts=own.enable_script_checks,
-            allow_calls=own.default_intention == "allow",
             metrics=metrics_of(context),
             on_leave=context.leave,
             elsewhere=way_elsewhere(context),
@@ -80,12 +80,16 @@ class HTTP(Served["Server"]):
         return f"{self.server.url}/v1/"
 
 
-def _tokens(own: Own) -> tuple[str, str]:
-    """The one for everything, and the one that only reads."""
+def _tokens(own: Own) -> tuple[str, str, dict[str, str]]:
+    """The one for everything, the one that only reads, and those of services."""
     full, reading = own.http_token_file, own.http_read_token_file
     return (
         "" if full is None else read_auth_key(full, "http_token_file"),
         "" if reading is None else read_auth_key(reading, "http_read_token_file"),
+        {
+            name: read_auth_key(file, "http_service_token_file")
+            for name, file in pairs_in(own.http_service_token_file).items()
+        },
     )
 
 

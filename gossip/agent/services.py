@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable
+from collections.abc import AsyncIterator, Awaitable, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import Any
 
 import gossip
 import gossip.consensus
@@ -15,6 +16,7 @@ from gossip.agent.config.definitions import NOTHING, Defined
 from gossip.agent.parts import Context, Part
 from gossip.catalog import Services
 from gossip.catalog.kv import GROUP_TAG
+from gossip.catalog.proxies import placed
 from gossip.catalog.saved import Folder
 
 _log = logging.getLogger("gossip")
@@ -67,11 +69,14 @@ class Catalogue(Part):
                 await services.deregister(id)
         for id, given in wanted.services.items():
             if given != before.services.get(id) or id not in services.own:
-                registering = services.register(**given, replace_checks=True, saved=False)
-                await _tried("service", id, registering)
+                await _tried("service", id, _register(services, given))
         for id, given in wanted.checks.items():
             if given != before.checks.get(id) or id not in services.own_checks:
                 await _tried("check", id, services.add_check(**given, saved=False))
+
+
+async def _register(services: Services, given: Mapping[str, Any]) -> str:
+    return await services.register(**placed(given, services.own), replace_checks=True, saved=False)
 
 
 async def _tried(what: str, id: str, registered: Awaitable[str]) -> None:

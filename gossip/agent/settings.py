@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields
 from pathlib import PurePath
-from typing import Annotated, Literal, TypeAlias, get_args, get_type_hints
+from typing import Annotated, Any, Literal, TypeAlias, get_args, get_type_hints
 
 from gossip import NodeConfig
 from gossip._checks import path_problem, seeds_problem
@@ -25,6 +25,7 @@ from gossip._settings import (
     Switch,
     declared,
 )
+from gossip._tls.names import name_problem
 from gossip.agent.handling import handler_problem
 from gossip.members import Address
 
@@ -68,10 +69,53 @@ def _handlers_problem(value: object) -> str | None:
     return next(filter(None, map(handler_problem, value)), None)
 
 
+def pairs_in(given: Sequence[str]) -> dict[str, str]:
+    """What is given for each service, as `db=postgres`, by the names in lower case."""
+    pairs = (each.partition("=") for each in given)
+    return {name.lower(): value for name, _, value in pairs}
+
+
+def users_in(identity: Sequence[str]) -> dict[str, int]:
+    """The number of the user of each service. Raises KeyError."""
+    users = pairs_in([each for each in identity if each != "none"])
+    return {name: _number_of(user) for name, user in users.items()}
+
+
+def _number_of(user: str) -> int:
+    from pwd import getpwnam  # which not every system has
+
+    return int(user) if user.isascii() and user.isdigit() else getpwnam(user).pw_uid
+
+
+def _pairs_problem(value: object, what: str = "FILE") -> str | None:
+    if isinstance(value, str) or not isinstance(value, Sequence):
+        return f"must be a list of strings like db={what}, not {value!r}"
+    for each in value:
+        if not isinstance(each, str) or not all(each.partition("=")):
+            return f"{each!r} is not of the form SERVICE={what}"
+        if problem := name_problem(each.partition("=")[0]):
+            return problem
+    return "it names a service twice" if len(pairs_in(value)) < len({*value}) else None
+
+
+def _identity_problem(value: Any) -> str | None:
+    if value in (["none"], ("none",)):
+        return None
+    if problem := _pairs_problem(value, "USER"):
+        return problem
+    for user in pairs_in(value).values():
+        try:
+            _number_of(user)
+        except (KeyError, ValueError):
+            return f"this machine has no user {user!r}"
+    return None
+
+
 HANDLERS_MAX = 64
 
 Place: TypeAlias = Annotated[str | None, Checked(address_problem)]
 File: TypeAlias = Annotated[str | PurePath | None, Checked(path_problem)]
+Files: TypeAlias = Annotated[Sequence[str], Checked(_pairs_problem, "SERVICE=FILE")]
 On: TypeAlias = Annotated[bool, Switch()]
 
 
@@ -143,6 +187,11 @@ class Own:
     http_read_token_file: Annotated[File, "a file with a token with which they can only read"] = (
         None
     )
+    http_service_token_file: Annotated[
+        Files,
+        "a service and a file with its token, as `db=FILE`: with it a client can only be that "
+        "service",
+    ] = ()
     http_cert_file: Annotated[
         File, "the certificate with which `http` speaks HTTPS, and those of its issuers, in PEM"
     ] = None
@@ -176,8 +225,20 @@ class Own:
     default_intention: Annotated[
         Allowance,
         Choice(get_args(Allowance)),
-        "whether a service may call another one where no intention fits",
+        "whether a service may call another one where no intention fits; the strictest default "
+        "in the pool counts",
     ] = "allow"
+    identity: Annotated[
+        Sequence[str],
+        Checked(_identity_problem, "SERVICE=USER, or none"),
+        "the user of this machine who alone is a service, as `db=postgres`; `none`: nobody is "
+        "one. Then only root and the agent's user make rules and change the agent",
+    ] = ()
+    service_key_file: Annotated[
+        File,
+        "a file with keys that only agents have: they sign certificates of services and rules, "
+        "in the place of the pool's key",
+    ] = None
     raft: Annotated[
         File,
         "a folder for a Raft engine: the agents that have one agree on the keys of `http`, "
@@ -224,7 +285,10 @@ ALL: Mapping[str, Setting] = {**OF_NODE, **OWN}
 RELOADED = {name for name, each in ALL.items() if each.reloaded}
 """Settings that a running agent reads again; others need a restart."""
 
-LISTS = {"seeds", "wan_join", "cidrs_allowed", "event_handlers"}
+OF_SERVICES = ("identity", "http_service_token_file")
+"""Settings that are given once for each service."""
+
+LISTS = {"seeds", "wan_join", "cidrs_allowed", "event_handlers", *OF_SERVICES}
 """Settings of which several can be given; of files all count."""
 
 CAN_BE_OFF = {"http", "dns", "rpc_addr"}

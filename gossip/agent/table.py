@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import gossip
 from gossip._text import one_line
+from gossip.agent.calls import Authority
 from gossip.agent.commands import Commands
 from gossip.agent.dns import DNS
 from gossip.agent.gateway import Gateway
@@ -23,7 +24,7 @@ AROUND: tuple[type[Part], ...] = (Handling,)
 """They run from before the node starts until it has ended."""
 
 BESIDE: tuple[type[Part], ...] = (
-    *(Keys, Tags, Metrics, Commands, Catalogue, Agreement, DNS, HTTP, Gateway),
+    *(Keys, Tags, Metrics, Commands, Catalogue, Authority, Agreement, DNS, HTTP, Gateway),
 )
 
 _log = logging.getLogger("gossip")

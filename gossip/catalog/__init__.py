@@ -21,6 +21,7 @@ from gossip.catalog.table import (
     Topic,
     of_node,
     of_service,
+    of_takers,
 )
 
 __all__ = [
@@ -52,4 +53,5 @@ __all__ = [
     "Topic",
     "of_node",
     "of_service",
+    "of_takers",
 ]

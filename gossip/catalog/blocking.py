@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from typing import Self
+from typing import Any, Self
 
 import gossip
 from gossip.blocking import Node
@@ -112,6 +112,9 @@ class Services:
         weights: tuple[int, int] = (1, 1),
         check: Kind | Sequence[Kind] = (),
         replace_checks: bool = False,
+        kind: str = "",
+        proxy: Mapping[str, Any] | None = None,
+        native: bool = False,
         timeout: float | None = None,
     ) -> str:
         work = partial(
@@ -125,6 +128,9 @@ class Services:
             weights=weights,
             check=check,
             replace_checks=replace_checks,
+            kind=kind,
+            proxy=proxy,
+            native=native,
         )
         return self._beside.wait(timeout, work)
 

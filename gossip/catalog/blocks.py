@@ -79,6 +79,7 @@ class Type(Enum):
     TEXTS = "a list of texts"
     PAIRS = "an object of texts"
     LISTS = 'an object of lists of texts, as {"Accept": ["text/html"]}'
+    OBJECT = "an object"
     ANY = "anything"
 
 
@@ -248,6 +249,8 @@ def _fits(type_: Type, value: object) -> bool:
             return isinstance(value, dict) and _are_texts([*value.values()])
         case Type.LISTS:
             return isinstance(value, dict) and {*map(type, value.values())} <= {list}
+        case Type.OBJECT:
+            return isinstance(value, dict)
         case Type.ANY:
             return True
     return isinstance(value, str)

@@ -25,6 +25,7 @@ from gossip.catalog.kinds import (
     Script,
     check_kind,
 )
+from gossip.catalog.proxies import problems, sidecar_of, spelt
 from gossip.catalog.records import Health, Service, checked_service
 from gossip.errors import ArgumentError
 
@@ -39,12 +40,27 @@ def service(
 ) -> tuple[dict[str, Any] | None, list[Fault]]:
     """The arguments of `Services.register`, or None if it cannot be registered; and all faults.
 
+    If it has a sidecar, the arguments for that are among them, as `sidecar`.
+
     scripts: whether its checks may run programs.
     """
     path = "service" if dialect is Dialect.FILE else ""
     found, faults = read(SERVICE, given, dialect, path)
     if any(fault.path == path for fault in faults):  # it is no object
         return None, faults
+    given = _service(found, path, dialect, scripts, faults)
+    inner = found.get("connect", {}).get("sidecar_service")
+    if given is not None and inner is not None:
+        sidecar = _service(sidecar_of(given, inner), path, dialect, scripts, faults)
+        if sidecar is not None and "kind" in sidecar:
+            given["sidecar"] = sidecar
+    return given, faults
+
+
+def _service(
+    found: dict[str, Any], path: str, dialect: Dialect, scripts: bool, faults: list[Fault]
+) -> dict[str, Any] | None:
+    """A service as it was declared, or None if there can be none."""
     faults += without_address(found, path)
     weights = found.get("weights", {})
     if weights.get("passing") == 0:
@@ -58,6 +74,16 @@ def service(
         "meta": found.get("meta", {}),
         "weights": (weights.get("passing", 1), weights.get("warning", 1)),
     }
+    of_calls: dict[str, Any] = {
+        "kind": found.get("kind"),
+        "proxy": spelt(found.get("proxy", {})),
+        "native": found.get("connect", {}).get("native"),
+    }
+    of_calls = {name: value for name, value in of_calls.items() if value}
+    mistakes = [*problems(Service(arguments["name"], arguments["id"], **of_calls))]
+    faults += (_fault(Grade.MISTAKE, path, text) for text in mistakes)
+    if not mistakes:  # else it is a plain service, which takes no calls
+        arguments |= of_calls
     try:
         checked_service(Service(**{**arguments, "tags": tuple(arguments["tags"])}))
     except ArgumentError as error:
@@ -68,8 +94,8 @@ def service(
     ]
     unchecked = bool(checks) and checks.keys() <= spoilt  # it would always pass
     if unchecked or any(fault.grade is Grade.WRONG for fault in faults):
-        return None, faults
-    return {**arguments, "check": [kind for kind in kinds if kind is not None]}, faults
+        return None
+    return {**arguments, "check": [kind for kind in kinds if kind is not None]}
 
 
 def check(

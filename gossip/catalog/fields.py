@@ -5,7 +5,8 @@ from __future__ import annotations
 from gossip.catalog.blocks import Type, block
 
 _NO_TOKEN = "an agent has one token, which comes with the request"
-_NO_MESH = "there is no service mesh"
+_NO_ENVOY = "it is for Envoy, which cannot be used"
+_BY_GATEWAYS = "calls to other datacentres always pass the gateways"
 _NO_PARTS = {"the pool is not divided into parts": "Namespace Partition PeerName"}
 _MEASURED = "nodes measure how far others are"
 _ECHOED = "CreateIndex ModifyIndex ContentHash"  # clients send back what they were answered
@@ -17,7 +18,6 @@ _NOT_OF_SERVICES = {
     "a service has one address": "TaggedAddresses",
     "a service has an address and a port": "SocketPath",
     "a service has one port: register one for each": "Ports",
-    _NO_MESH: "Kind Proxy Connect",
     **_NO_PARTS,
 }
 
@@ -35,7 +35,7 @@ CHECK = block(
     },
     idle={
         _NO_TOKEN: "Token",
-        _NO_MESH: "ProxyHTTP ProxyGRPC ExposedPort",
+        _NO_ENVOY: "ProxyHTTP ProxyGRPC ExposedPort",
         "4096 bytes of an output are kept": "OutputMaxSize",
         "it is for checks in a container": "Shell",
         "a TCP check only connects": "TCPUseTLS",
@@ -49,12 +49,48 @@ CHECK = block(
 )
 """Of a service, of `agent/check/register`, and in files."""
 
-SERVICE = block(
-    {Type.TEXT: "ID Name Address", Type.NUMBER: "Port", Type.TEXTS: "Tags", Type.PAIRS: "Meta"},
-    objects={"Weights": WEIGHTS, "Check": [CHECK], "Checks": [CHECK]},
+UPSTREAM = block(
+    {
+        Type.TEXT: "DestinationType DestinationName Datacenter LocalBindAddress",
+        Type.NUMBER: "LocalBindPort",
+        Type.OBJECT: "Config",
+    },
+    idle={_BY_GATEWAYS: "MeshGateway", _NO_ENVOY: "CentrallyConfigured"},
+    missing={
+        "an upstream has a port": "LocalBindSocketPath LocalBindSocketMode",
+        "the pool is not divided into parts": "DestinationNamespace DestinationPartition"
+        " DestinationPeer",
+    },
+)
+
+PROXY = block(
+    {
+        Type.TEXT: "DestinationServiceName DestinationServiceID LocalServiceAddress",
+        Type.NUMBER: "LocalServicePort",
+        Type.OBJECT: "Config",
+    },
+    objects={"Upstreams": [UPSTREAM]},
+    idle={
+        _BY_GATEWAYS: "MeshGateway",
+        _NO_ENVOY: "Mode TransparentProxy Expose AccessLogs EnvoyExtensions MutualTLSMode",
+    },
+    missing={"a service has an address and a port": "LocalServiceSocketPath"},
+)
+
+_SIDECAR = block(
+    {
+        Type.TEXT: "Kind Name Address",
+        Type.NUMBER: "Port",
+        Type.TEXTS: "Tags",
+        Type.PAIRS: "Meta",
+    },
+    objects={"Weights": WEIGHTS, "Check": [CHECK], "Checks": [CHECK], "Proxy": PROXY},
     idle={_NO_TOKEN: "Token", **_OF_SERVICES},
     missing=_NOT_OF_SERVICES,
 )
+_CONNECT = block({Type.SWITCH: "Native"}, objects={"SidecarService": _SIDECAR})
+
+SERVICE = {**_SIDECAR, **block({Type.TEXT: "ID"}, objects={"Connect": _CONNECT})}
 """Of `agent/service/register`, and in files."""
 
 CHECK_UPDATE = block({Type.TEXT: "Status Output"})
@@ -69,7 +105,7 @@ _WRITTEN_SERVICE = block(
     },
     objects={"Weights": WEIGHTS},
     idle=_OF_SERVICES,
-    missing=_NOT_OF_SERVICES,
+    missing={"only an agent registers who takes calls": "Kind Proxy Connect", **_NOT_OF_SERVICES},
 )
 _WRITTEN_CHECK = block(
     {
@@ -78,7 +114,7 @@ _WRITTEN_CHECK = block(
     },
     idle={
         "who registers such a check also reports its status": "Definition Interval Timeout",
-        _NO_MESH: "ExposedPort",
+        _NO_ENVOY: "ExposedPort",
     },
     missing=_NO_PARTS,
 )
@@ -139,7 +175,7 @@ INTENTION = block(
     },
     idle={
         "an intention has only a Description": "Meta",
-        _NO_MESH: "DefaultAddr DefaultPort",
+        _NO_ENVOY: "DefaultAddr DefaultPort",
     },
     missing={
         "only a proxy could tell what a call is for: give an Action": "Permissions",

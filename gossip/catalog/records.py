@@ -12,6 +12,8 @@ from enum import StrEnum
 from typing import Any, TypeVar
 
 from gossip._plain import Plain
+from gossip.catalog.blocks import Dialect, Grade, read
+from gossip.catalog.fields import PROXY
 from gossip.errors import ArgumentError
 from gossip.members import Member, Status
 
@@ -55,6 +57,10 @@ class Service(Plain):
         check_ids: the checks that were registered with it.
         grace: for how many seconds it keeps its health after its node has crashed, because it is
             another process.
+        kind: `connect-proxy` for one that takes calls for another service by mutual TLS,
+            `mesh-gateway` for one that passes them on; else empty.
+        proxy: what Consul's `Proxy` says of such a one, as `DestinationServiceName`.
+        native: whether it takes calls by mutual TLS itself.
     """
 
     name: str
@@ -66,6 +72,16 @@ class Service(Plain):
     weights: tuple[int, int] = (1, 1)
     check_ids: tuple[str, ...] = ()
     grace: int = 0
+    kind: str = ""
+    proxy: Mapping[str, Any] = field(default_factory=dict, hash=False)
+    native: bool = False
+
+    @property
+    def stands_for(self) -> str:
+        """The service whose calls it takes by mutual TLS; empty if it takes none."""
+        if self.kind == "connect-proxy":
+            return str(self.proxy.get("DestinationServiceName", ""))
+        return self.name if self.native else ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,6 +216,9 @@ def write_service(service: Service) -> bytes:
         Weights={} if service.weights == (1, 1) else {"Passing": passing, "Warning": warning},
         Checks=service.check_ids,
         Grace=service.grace,
+        Kind=service.kind,
+        Proxy=service.proxy,
+        Native=service.native,
     )
 
 
@@ -268,7 +287,24 @@ def read_service(id: str, value: bytes) -> Service:
         (_number(weights, "Passing", 1, 65535), _number(weights, "Warning", 1, 65535)),
         _texts(_field(body, "Checks", [])),
         _number(body, "Grace", 0, 3600),
+        _text(_field(body, "Kind", "")),
+        _proxy(_field(body, "Proxy", {})),
+        _field(body, "Native", False),
     )
+
+
+def _proxy(given: dict[str, Any]) -> dict[str, Any]:
+    """With one value of the wrong type, clients could read no instance of the service."""
+    if given:
+        _field(given, "Upstreams", [])
+        for fault in read(PROXY, given, Dialect.REQUEST, "Proxy")[1]:
+            if fault.grade is Grade.WRONG:
+                raise Misfit(fault.text)
+        try:
+            json.dumps(given, allow_nan=False, ensure_ascii=False).encode()
+        except (ValueError, RecursionError):
+            raise Misfit("Proxy has what JSON cannot say") from None
+    return given
 
 
 def read_check(id: str, value: bytes) -> Check:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import count
-from typing import Self
+from typing import Any, Self
 
 import gossip
 from gossip._closing import Closing
@@ -19,6 +19,7 @@ from gossip.catalog.alias import follow
 from gossip.catalog.checks import LOOKING_MAX, Running
 from gossip.catalog.finding import Finding
 from gossip.catalog.kinds import TTL, Alias, Kind, Maintenance, check_kind
+from gossip.catalog.proxies import problems, sidecar_id
 from gossip.catalog.readiness import Readiness
 from gossip.catalog.records import (
     CHECK,
@@ -154,6 +155,9 @@ class Services(Finding, Closing):
         check: Kind | Sequence[Kind] = (),
         replace_checks: bool = False,
         saved: bool = True,
+        kind: str = "",
+        proxy: Mapping[str, Any] | None = None,
+        native: bool = False,
     ) -> str:
         """Offers a service to the pool, or replaces the one with this id. Returns its id.
 
@@ -169,6 +173,9 @@ class Services(Finding, Closing):
                 Without any it is passing as long as this node is alive.
             replace_checks: whether to remove earlier checks of this service that are not given now.
             saved: whether it is kept in the `folder`, if there is one.
+            kind: `connect-proxy` if it takes calls for another service by mutual TLS.
+            proxy: for which, as Consul has it: `{"DestinationServiceName": "db"}`.
+            native: whether it takes calls by mutual TLS itself.
 
         Raises:
             ArgumentError: an argument cannot be used.
@@ -182,7 +189,7 @@ class Services(Finding, Closing):
         if not isinstance(id, str):
             raise gossip.ArgumentError(f"the id of a service is a text, not {id!r}")
         given = name, id, port, address, tuple(tags), dict(meta or {}), weights
-        service = Service(*given, grace=self._grace)
+        service = Service(*given, (), self._grace, kind, dict(proxy or {}), native)
         made = self._made(service, kinds)
         others = [
             each.id
@@ -192,6 +199,8 @@ class Services(Finding, Closing):
         kept = () if replace_checks else others
         service = replace(service, check_ids=(*kept, *made))
         value = checked_service(service)
+        if problem := next(problems(service), None):
+            raise gossip.ArgumentError(problem)
         drafted = saved and self._draft(service, made, kinds, kept)
         self._start(made, kinds, {SERVICE + id: value})
         self._own[id] = service
@@ -203,14 +212,13 @@ class Services(Finding, Closing):
         return id
 
     async def deregister(self, id: str) -> None:
-        """Takes back a service of this node, with its checks.
+        """Takes back a service of this node, with its checks and its sidecar.
 
         Raises:
             ArgumentError: this node has no service with this id.
         """
         self._known_service(id)
-        self._remove(id)
-        self._forget(id)
+        self._take_back(id)
 
     async def add_check(self, check: Kind, *, service_id: str = "", saved: bool = True) -> str:
         """Adds a check to a service of this node, or to the node and so to all its services.
@@ -388,8 +396,7 @@ class Services(Finding, Closing):
                 _log.warning(
                     "service %s was critical for too long: deregistered", printable(service)
                 )
-                self._remove(service)
-                self._forget(service)
+                self._take_back(service)
 
         work = partial(follow, self, kind, found) if isinstance(kind, Alias) else None
         return Running(kind, found, reap, self._places, work)
@@ -464,6 +471,13 @@ class Services(Finding, Closing):
         self._hidden &= self._own.keys()
         if self._hidden:
             asyncio.get_running_loop().call_later(ROOM_SECONDS, self._show)
+
+    def _take_back(self, id: str) -> None:
+        sidecar = self._own.get(sidecar_id(id))
+        if sidecar is not None and sidecar.proxy.get("DestinationServiceID") == id:
+            self._take_back(sidecar.id)
+        self._remove(id)
+        self._forget(id)
 
     def _remove(self, id: str) -> None:
         """Removes the service before its checks, because without them it would seem to pass."""
@@ -551,6 +565,9 @@ class Services(Finding, Closing):
                 meta=service.meta,
                 weights=service.weights,
                 check=saved.kinds,
+                kind=service.kind,
+                proxy=service.proxy,
+                native=service.native,
             )
         except gossip.GossipError as error:
             for id in saved.last.keys() - self._running.keys():

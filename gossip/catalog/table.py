@@ -48,6 +48,17 @@ def of_service(name: str) -> Topic:
     return "service", name.lower()
 
 
+def of_takers(name: str) -> Topic:
+    """Who takes calls for a service by mutual TLS."""
+    return "takers", name.lower()
+
+
+def _topics(service: Service) -> tuple[Topic, ...]:
+    """Those in whose answers a service stands."""
+    named = of_service(service.name)
+    return (named, of_takers(service.stands_for)) if service.stands_for else (named,)
+
+
 def of_node(name: str) -> Topic:
     return "node", name.lower()
 
@@ -89,7 +100,13 @@ class Catalog:
 
     def find(self, name: str, *, tag: str | None = None, passing: bool = False) -> list[Instance]:
         """The instances of a service, sorted by node and id."""
-        topic = of_service(name)
+        return self._find(of_service(name), tag, passing)
+
+    def takers(self, name: str, *, passing: bool = False) -> list[Instance]:
+        """Who takes calls for a service by mutual TLS: its proxies, and instances that can."""
+        return self._find(of_takers(name), None, passing)
+
+    def _find(self, topic: Topic, tag: str | None, passing: bool) -> list[Instance]:
         found = self._found.get(topic)
         if found is None:
             if topic not in self._places:
@@ -107,8 +124,8 @@ class Catalog:
     def services(self) -> dict[str, list[str]]:
         """The names of all services, each with all tags of its instances."""
         tags: dict[str, set[str]] = {}
-        for topic in sorted(self._places):
-            for instance in self.find(topic[1]):
+        for name in sorted(name for kind, name in self._places if kind == "service"):
+            for instance in self.find(name):
                 tags.setdefault(instance.name, set()).update(instance.tags)
         return {name: sorted(each) for name, each in tags.items()}
 
@@ -220,22 +237,23 @@ class Catalog:
         service, before = read_service(id, value), self.service(owner, id)
         if service == before:
             return
-        if before is not None and of_service(before.name) != of_service(service.name):
+        if before is not None and _topics(before) != _topics(service):
             self._drop_service(owner, id)
         self._services[owner][id] = service
-        self._places[of_service(service.name)].add((owner, id))
-        self._touch(SERVICES, of_node(owner), of_service(service.name))
+        for topic in _topics(service):
+            self._places[topic].add((owner, id))
+        self._touch(SERVICES, of_node(owner), *_topics(service))
 
     def _drop_service(self, owner: str, id: str) -> None:
         service = self._services.get(owner, {}).pop(id, None)
         if service is None:
             return
-        topic = of_service(service.name)
-        self._places[topic].discard((owner, id))
-        self._touch(SERVICES, of_node(owner), topic)
-        if not self._places[topic]:
-            del self._places[topic]
-            self._end(topic)
+        self._touch(SERVICES, of_node(owner), *_topics(service))
+        for topic in _topics(service):
+            self._places[topic].discard((owner, id))
+            if not self._places[topic]:
+                del self._places[topic]
+                self._end(topic)
         self._forget(self._services, owner)
 
     def _read_check(self, owner: str, id: str, value: bytes) -> None:
@@ -268,7 +286,7 @@ class Catalog:
     def _touch_checked(self, owner: str, check: Check) -> None:
         services = self._services.get(owner, {})
         of = [services.get(check.service_id)] if check.service_id else services.values()
-        names = (of_service(each.name) for each in of if each is not None)
+        names = (topic for each in of if each is not None for topic in _topics(each))
         self._touch(CHECKS, of_node(owner), *names)
 
     def _see(self, member: Member) -> None:
@@ -291,7 +309,7 @@ class Catalog:
             self._end(of_node(name))
 
     def _touch_host(self, name: str) -> None:
-        names = (of_service(each.name) for each in self._services.get(name, {}).values())
+        names = (topic for each in self._services.get(name, {}).values() for topic in _topics(each))
         self._touch(NODES, SERVICES, CHECKS, of_node(name), *names)
 
     def _touch(self, *topics: Topic) -> None:

@@ -23,7 +23,7 @@ from gossip._settings import Switch
 from gossip.agent.config.judge import Settings
 from gossip.agent.config.sources import gather
 from gossip.agent.living import Agent
-from gossip.agent.settings import ALL, Profile, tag_in
+from gossip.agent.settings import ALL, OF_SERVICES, Profile, tag_in
 from gossip.agent.words import option_of
 from gossip.cli import options
 from gossip.cli.init import stand_in
@@ -106,6 +106,8 @@ def _declared(name: str, extra: dict[str, Any]) -> dict[str, Any]:
     kind, sentence, _ = ALL[name]
     if isinstance(kind, Switch):  # so it can be switched off as well
         extra |= {"is_flag": False, "flag_value": "true"}
+    if name in OF_SERVICES:
+        extra |= {"multiple": True}
     return {"help": f"{sentence[:1].upper()}{sentence[1:]}.", **extra}
 
 
@@ -199,6 +201,8 @@ def _ignored(name: str) -> click.Option:
 @setting("serve", "on|off")
 @setting("http", "ADDRESS[:PORT]")
 @setting("http_token_file", "PATH")
+@setting("identity", "SERVICE=USER")
+@setting("service_key_file", "PATH")
 @setting("dns", "ADDRESS[:PORT]")
 @setting("raft", "FOLDER")
 @setting("wan", "ADDRESS[:PORT]")
@@ -244,7 +248,7 @@ def command(
         for name, value in given.items()
         if context.get_parameter_source(name) is ParameterSource.COMMANDLINE
     }
-    for name in ("seeds", "event_handlers", "wan_join"):
+    for name in ("seeds", "event_handlers", "wan_join", *OF_SERVICES):
         if name in flags:
             flags[name] = list(flags[name])
     for name in ("seeds", "wan_join"):

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
     from gossip.catalog import Services
     from gossip.consensus import Group
+    from gossip.desk.calls.calls import Calls
 
 
 @dataclass
@@ -25,6 +26,7 @@ class Desk:
         member: its node, of either kind.
         services: the catalogue, if there is one.
         group: agrees on keys and values, if there is one.
+        calls: signs for services and keeps their rules, if there is a catalogue.
         ready: whether the node has heard from its pool.
         reload: reads the settings again, if there are files. What it returns may be awaited until
             all parts have them.
@@ -37,6 +39,7 @@ class Desk:
     _: KW_ONLY
     services: Services | None = None
     group: Group | None = None
+    calls: Calls | None = None
     ready: Callable[[], bool] = lambda: True
     reload: Callable[[], object] | None = None
     reloaded: bool = True

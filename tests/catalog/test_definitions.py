@@ -97,13 +97,13 @@ def test_a_check_that_cannot_be_is_refused(sent, said):
 def test_all_faults_are_told_with_their_paths():
     chek = {"tcp": "a:1", "interval": "5s", "intervall": "1m"}
     wrong = {"name": "web", "prot": 80, "address": "0.0.0.0", "port": "80", "token": "x"}
-    wrong |= {"connect": {"sidecar_service": {}}, "proxy": {}, "enable_tag_override": False}
+    wrong |= {"socket_path": "/run/web", "proxy": {}, "enable_tag_override": False}
     wrong |= {"checks": [chek, {"ttl": 5}], "weights": {"passing": 0, "pasing": 5}}
     assert [(grade, path) for grade, path, _ in faults_of(wrong, Dialect.FILE)] == [
         (Grade.MISTAKE, "service.prot"),
         (Grade.WRONG, "service.port"),
         (Grade.HARMLESS, "service.token"),
-        (Grade.MISSING, "service.connect"),
+        (Grade.MISSING, "service.socket_path"),
         (Grade.MISTAKE, "service.checks[0].intervall"),
         (Grade.HARMLESS, "service.checks[1].ttl"),
         (Grade.MISTAKE, "service.weights.pasing"),

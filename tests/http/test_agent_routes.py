@@ -211,7 +211,7 @@ async def test_py_consul_reads_and_changes_the_agent() -> None:
         await asyncio.to_thread(program, *a.address)
 
 
-@pytest.mark.parametrize("path", ["acl/tokens", "query", "connect/ca/roots", "agent/host"])
+@pytest.mark.parametrize("path", ["acl/tokens", "query", "peerings", "agent/host"])
 async def test_what_is_not_there_says_what_to_do(path) -> None:
     async with server("a") as a:
         assert (await ask(a.address, path)).status == 501

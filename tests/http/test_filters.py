@@ -3,6 +3,7 @@
 import random
 import sys
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
@@ -115,6 +116,7 @@ def test_filters_know_the_fields_that_answers_have():
 
     known(ENTRY, shapes.ENTRY)
     known(ENTRY["Node"], shapes.NODE)
-    known(ENTRY["Service"], shapes.SERVICE)
+    native = replace(WEB, native=True)  # only such a one has the fields for calls
+    known(shapes.service(native), shapes.SERVICE)
     known(ENTRY["Checks"][0], shapes.CHECK)
-    known(shapes.row(Instance(WEB, HOST, CHECKS), "dc1", 7), shapes.ROW)
+    known(shapes.row(Instance(native, HOST, CHECKS), "dc1", 7), shapes.ROW)

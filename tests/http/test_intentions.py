@@ -83,7 +83,7 @@ async def test_what_is_allowed_by_default_can_be_chosen() -> None:
         (PATH.format("web", ""), {"Action": "allow"}, 400, "which services"),
         ("connect/intentions/match?by=name", None, 400, "by=source"),
         ("agent/connect/authorize", {"Target": "db", "ClientCertURI": "web"}, 400, "spiffe"),
-        ("connect/ca/roots", None, 501, "mesh"),
+        ("connect/ca/roots", None, 500, "--key-file"),
     ],
 )
 async def test_what_cannot_be_is_refused(path, body, status, said) -> None:

@@ -127,7 +127,7 @@ def test_a_file_that_cannot_be_read_is_named_with_the_line(
         (f'{{"name": "a", "checks": [{TWICE}, {TWICE}]}}', "two with the id 'c'", []),
         ('{"name": "a", "check": {"script": "x", "interval": "1s"}}', "a is ignored", []),
         ('{"name": "a", "prot": 80}', "line 2: service a: service.prot is unknown", ["a"]),
-        ('{"name": "a", "connect": {"native": true}}', "service.connect is not supported", ["a"]),
+        ('{"name": "a", "kind": "ingress-gateway"}', "Kind is connect-proxy or mesh", ["a"]),
     ],
 )
 def test_a_fault_costs_one_service_or_one_field(

@@ -14,6 +14,7 @@ from gossip.agent.config.findings import Findings
 from gossip.catalog import Service
 from gossip.catalog import definitions as consul
 from gossip.catalog.blocks import Dialect, Grade
+from gossip.catalog.proxies import sidecar_id
 from gossip.catalog.records import CHECK, SERVICE, checked_service
 from gossip.catalog.services import RECORD_BYTES_MAX, check_ids
 
@@ -107,13 +108,14 @@ def defined(written: Iterable[Written], scripts: bool, found: Findings) -> Defin
             if given is None:
                 raise gossip.ArgumentError("; ".join(texts))
             if is_service:
-                _add(records, _records_of(given))
-                services[given["id"]] = given
+                both = [given, *filter(None, [given.pop("sidecar", None)])]
+                _add(records, [key for one in both for key in _records_of(one)])
+                services |= {one["id"]: one for one in both}
             else:
                 _add(records, [CHECK + given["check"].id])
                 checks[given["check"].id] = given
         except gossip.ArgumentError as error:
-            broken.add(each.id)
+            broken |= {each.id, sidecar_id(each.id)}
             found.left_out.append(f"{each.place} is ignored: {error}")
         else:
             found.left_out += (f"{each.place}: {text}" for text in texts)

@@ -26,6 +26,7 @@ COALESCING = {
 }
 _ONLY_OF_NODES = OF_NODE.keys() - declared(Config).keys()
 _NEED_STATE = {"dns", "http", "raft", "wan"}
+_GUARDS = {"http_token_file", "http_read_token_file", "http_service_token_file", "identity"}
 _USUAL = {"http": "127.0.0.1:8500", "dns": "127.0.0.1:8600", "rpc_addr": "127.0.0.1:7373"}
 """What an agent serves if nothing else is said."""
 _NEED_A_NODE = {"coalesce", "event_handlers", "handler_timeout"} | _NEED_STATE
@@ -128,6 +129,9 @@ def judge(
     kind = kind_of(values, needing or of_serf or bool(written))
     usual = _usual(values, kind, is_encrypted, found.warnings)
     own = Own(**{**usual, **own_values})
+    if own.identity and own.rpc_addr and not own.rpc_auth_file:
+        text = "with --identity, commands need rpc_auth_file: they read the pool's key"
+        fault("rpc_addr" if "rpc_addr" in values else "rpc_auth", text)
     scripts = own.enable_local_script_checks or own.enable_script_checks
     settings = Settings(
         values=values,
@@ -167,8 +171,7 @@ def _usual(
             "HTTP is not served, as every user of this machine could run programs by it: "
             "give http_token_file"
         )
-    tokens = values.get("http_token_file") or values.get("http_read_token_file")
-    is_guarded = is_encrypted or tokens
+    is_guarded = is_encrypted or any(values.get(name) for name in _GUARDS)
     if "rpc_addr" in usual and is_guarded and not values.keys() & RPC_KEYS:
         usual -= {"rpc_addr"}  # any user could do by commands what HTTP refuses, as read the keys
         warnings.append("commands are off: give rpc_auth_file")

@@ -12,14 +12,14 @@ from urllib.parse import unquote
 from aiohttp import web
 
 import gossip
-from gossip._guard import objection
 from gossip.servers.http import external, snapshot
-from gossip.servers.http.page import Page, is_file
+from gossip.servers.http.access import Scope, admitted
+from gossip.servers.http.page import Page
 from gossip.servers.http.reading import Refusal, flag, waiting
 from gossip.servers.http.ready import Answer
 from gossip.servers.http.requests import Pool, Reply, Request, Waited, reply_of
 from gossip.servers.http.routes import ROUTES, WITH_GROUP, route, status_of
-from gossip.servers.http.tokens import Tokens
+from gossip.servers.http.tokens import LEAF, Tokens
 from gossip.servers.http.wan.elsewhere import ANSWERING, NO_PATH, SHARED, Question
 
 WAIT_SHARE = 1 / 16
@@ -60,23 +60,30 @@ class API:
     async def answer(self, request: web.BaseRequest) -> web.StreamResponse:
         """Every request comes here, and meets the guard first."""
         path = unquote(request.rel_url.raw_path, errors="surrogateescape")
-        tokens, reason = self.tokens, self.objection(request, path)
-        if reason is not None:
-            return _text(403, reason)
-        answer = await self.answered(request, path)
+        tokens = self.tokens
+        try:
+            scope = self.admitted(request, path)
+            answer = await self.answered(request, path, scope)
+            if self.tokens is not tokens and path.startswith(LEAF):  # it may have waited for long
+                return await self.answer(request)
+        except Refusal as refusal:
+            return _text(refusal.status, str(refusal))
         if isinstance(answer, Answer) and (stands := answer.stands) is not None:
-            # A token that is no longer valid gets nothing that was made for it before.
-            answer.stands = lambda: self.tokens is tokens and stands()
+            # A token that is no longer valid gets nothing that was made for it before. And what
+            # was for one user must not be kept for the next who sends the same.
+            answer.stands = None if scope else lambda: self.tokens is tokens and stands()
         return answer
 
-    async def answered(self, request: web.BaseRequest, path: str) -> web.StreamResponse:
+    async def answered(
+        self, request: web.BaseRequest, path: str, scope: Scope
+    ) -> web.StreamResponse:
         """The answer to who may ask: a client that the guard has let pass, or a gateway."""
         try:
             if path == "/":
                 return web.Response(status=302, headers={"Location": "/ui"})
             if path == "/ui" or path.startswith("/ui/"):
                 return await self._page.answer(request, path.removeprefix("/ui"))
-            answer = await self._served(request, path)
+            answer = await self._served(request, path, scope)
             if "pretty" in request.query and answer.content_type == "application/json":
                 assert isinstance(answer.body, bytes)
                 answer.body = json.dumps(json.loads(answer.body), indent=4).encode() + b"\n"
@@ -86,15 +93,11 @@ class API:
         except gossip.GossipError as error:
             return _text(status_of(error), str(error))
 
-    def objection(self, request: web.BaseRequest, path: str) -> str | None:
-        """Why a request is refused; None if it may pass."""
-        if not self.tokens:
-            return objection(request.headers, is_page=path in ("/", "/ui", "/ui/"))
-        if is_file(path):  # they say nothing of the pool, and ask for the token
-            return None
-        return self.tokens.objection(request.method, path, request.headers, request.query)
+    def admitted(self, request: web.BaseRequest, path: str) -> Scope:
+        """The scope of a client that may pass. Raises Refusal."""
+        return admitted(request, path, self.tokens, self._pool.calls.users)
 
-    async def _served(self, request: web.BaseRequest, path: str) -> web.Response:
+    async def _served(self, request: web.BaseRequest, path: str, scope: Scope) -> web.Response:
         if not path.startswith("/v1/"):
             text = "Consul's API begins with /v1/, as in /v1/agent/self; the page for people is /ui"
             raise Refusal(404, text)
@@ -118,7 +121,7 @@ class API:
         tags = frozenset(map(str.lower, query.getall("tag", ())))
         meta = frozenset(map(_pair, query.getall("node-meta", ())))
         accept = request.headers.get("Accept", "")
-        asked = Request(rest, query, tags, meta, sent, accept)
+        asked = Request(rest, query, tags, meta, sent, accept, scope)
         if not isinstance(served, Waited):
             found = await served(self._pool, asked)
             group = self._pool.group
@@ -236,6 +239,7 @@ def _response(reply: Reply, index: int = 0, *, known: bool = True) -> Answer:
     headers = {
         "Content-Type": "application/json" if reply.is_json else "text/plain",
         "X-Content-Type-Options": "nosniff",
+        **reply.headers,
     }
     if reply.allow:
         headers["Allow"] = reply.allow

@@ -17,6 +17,7 @@ from gossip.catalog import (
     Topic,
     of_node,
     of_service,
+    of_takers,
 )
 from gossip.servers.http import shapes
 from gossip.servers.http.reading import Refusal, flag
@@ -97,7 +98,27 @@ def _health_of_service(pool: Pool, catalog: Catalog, request: Request) -> Any:
 def _instances(
     pool: Pool, catalog: Catalog, request: Request, passing: bool = False
 ) -> list[Instance]:
-    found = catalog.find(request.rest, passing=passing)
+    return _wanted(pool, request, catalog.find(request.rest, passing=passing))
+
+
+def _takers(pool: Pool, catalog: Catalog, request: Request) -> Any:
+    index = catalog.index_of(of_takers(request.rest))
+    found = _wanted(pool, request, catalog.takers(request.rest))
+    return request.chosen((shapes.row(each, pool.datacenter, index) for each in found), shapes.ROW)
+
+
+def _health_of_takers(pool: Pool, catalog: Catalog, request: Request) -> Any:
+    index = catalog.index_of(of_takers(request.rest))
+    found = catalog.takers(request.rest, passing=flag(request.query, "passing"))
+    entries = []
+    for each in _wanted(pool, request, found):
+        entries.append(shapes.entry(each, pool.datacenter, index))
+        if request.query.get("near") == "_agent":  # by it a proxy tells which are about as near
+            entries[-1]["Distance"] = pool.services.node.distance(each.node)
+    return request.chosen(entries, shapes.ENTRY)
+
+
+def _wanted(pool: Pool, request: Request, found: list[Instance]) -> list[Instance]:
     if request.tags:
         found = [each for each in found if request.tags <= {*map(str.lower, each.tags)}]
     wanted = [each for each in found if request.wants(each.host)]
@@ -178,6 +199,8 @@ ROUTES: Routes = {
     "catalog/services": {"GET": Watched(_services_topic, _services)},
     "catalog/service/": {"GET": Watched(of_service, _service)},
     "health/service/": {"GET": Watched(of_service, _health_of_service)},
+    "catalog/connect/": {"GET": Watched(of_takers, _takers)},
+    "health/connect/": {"GET": Watched(of_takers, _health_of_takers)},
     "health/node/": {"GET": Watched(of_node, _checks_of_node)},
     "health/checks/": {"GET": Watched(of_service, _checks_of_service)},
     "health/state/": {"GET": Watched(_checks_topic, _checks_in_state)},

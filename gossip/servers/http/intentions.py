@@ -4,59 +4,75 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 from urllib.parse import unquote
 from uuid import NAMESPACE_OID, uuid5
 
+from gossip._tls.names import Name, name_in
 from gossip.catalog.fields import CALL
 from gossip.catalog.fields import INTENTION as BODY
-from gossip.catalog.intentions import INTENTION, Intention, Intentions
+from gossip.catalog.intentions import Intention
+from gossip.desk.calls.calls import Calls
 from gossip.servers.http import reading
 from gossip.servers.http.reading import Refusal
-from gossip.servers.http.requests import OfShared, Pool, Reply, Request, Routes
+from gossip.servers.http.requests import Pool, Reply, Request, Routes, Waited, reply_of
+from gossip.servers.http.wan.roots import CONSULS_DOMAIN
 
-_SERVICE = re.compile(r"spiffe://[^/]+/ns/[^/]+/dc/[^/]+/svc/([^/]+)")
+_SERVICE = re.compile(r"spiffe://([^/]+)/ns/[^/]+/dc/[^/]+/svc/([^/]+)")
 """How a certificate of Consul names its service."""
 
 
 @dataclass(frozen=True)
-class _Rules(OfShared):
+class _Rules(Waited):
     """A question about intentions."""
 
-    answer: Callable[[Intentions, Request], Any]
+    answer: Callable[[Calls, Request], Any]
 
-    async def read(self, pool: Pool, request: Request) -> Any:
-        return self.answer(_intentions(pool), request)
+    def index(self, pool: Pool, request: Request) -> int:
+        return pool.calls.rules_index.look()
+
+    async def changed(self, pool: Pool, request: Request, since: int) -> None:
+        await pool.calls.rules_index.changed(since)
+
+    async def read(self, pool: Pool, request: Request) -> Reply:
+        headers = {
+            "X-Consul-Default-ACL-Policy": "allow" if pool.calls.allows else "deny",
+            "X-Gossip-Rules-Time": str(pool.calls.book.time),
+        }
+        return replace(reply_of(self.answer(pool.calls, request)), headers=headers)
 
 
-def _intentions(pool: Pool) -> Intentions:
-    return Intentions(pool.services.node, default=pool.allows_calls)
+def _all(calls: Calls, request: Request) -> Any:
+    return [_shown(each) for each in calls.intentions.all()]
 
 
-def _all(intentions: Intentions, request: Request) -> Any:
-    return [_shown(each) for each in intentions.all()]
-
-
-def _exact(intentions: Intentions, request: Request) -> Any:
-    found = intentions.get(*_names(request))
+def _exact(calls: Calls, request: Request) -> Any:
+    found = calls.intentions.get(*_names(request))
     return Reply(404, b"there is no such intention\n") if found is None else _shown(found)
 
 
-def _matching(intentions: Intentions, request: Request) -> Any:
+def _matching(calls: Calls, request: Request) -> Any:
     """Those that can decide about calls from, or to, a service."""
     by, names = request.query.get("by"), request.query.getall("name", [])
     if by not in ("source", "destination") or not names:
         raise Refusal(400, "say what is matched: ?by=source&name=web, or by=destination")
-    rules, found = intentions.all(), {}
+    rules, found = calls.intentions.all(), {}
     for name in names:
-        fitting = (each for each in rules if getattr(each, by) in (_service(name), "*"))
+        wanted = _service(name).lower(), "*"
+        fitting = (each for each in rules if getattr(each, by).lower() in wanted)
         found[name] = [_shown(each) for each in fitting] or None
     return found
 
 
-def _check(intentions: Intentions, request: Request) -> Any:
-    return {"Allowed": intentions.allows(*_names(request))}
+def _check(calls: Calls, request: Request) -> Any:
+    """What follows the last dot of the source is a datacentre, if there is one of that name."""
+    source, destination = _names(request)
+    name = Name(*source.lower().rpartition(".")[::2])
+    is_placed = name.datacenter in (calls.policy.datacenter, *calls.certificates.elsewhere)
+    if "." not in source:
+        name, is_placed = Name(source.lower(), calls.policy.datacenter), True
+    return {"Allowed": calls.decide(name if is_placed else source, destination)[0]}
 
 
 def _names(request: Request) -> tuple[str, str]:
@@ -85,7 +101,7 @@ async def _create(pool: Pool, request: Request) -> dict[str, str]:
     source, destination = (given.get(f"{each}_name") for each in ("source", "destination"))
     if not source or not destination:
         raise Refusal(400, "SourceName and DestinationName say which services")
-    if _intentions(pool).get(source, destination) is not None:
+    if pool.calls.intentions.get(source, destination) is not None:
         raise Refusal(500, "duplicate intention found: change it by connect/intentions/exact")
     _write(pool, (source, destination), given)
     return {"ID": _id(source, destination)}
@@ -97,7 +113,7 @@ def _id(source: str, destination: str) -> str:
 
 
 def _with_id(pool: Pool, request: Request) -> Intention:
-    for each in _intentions(pool).all():
+    for each in pool.calls.intentions.all():
         if _id(each.source, each.destination) == request.rest.lower():
             return each
     raise Refusal(404, "there is no intention with this ID")
@@ -115,7 +131,7 @@ async def _change(pool: Pool, request: Request) -> dict[str, str]:
 
 async def _delete(pool: Pool, request: Request) -> bool:
     known = _with_id(pool, request)
-    _intentions(pool).remove(known.source, known.destination)
+    pool.calls.intentions.remove(known.source, known.destination)
     return True
 
 
@@ -124,27 +140,42 @@ def _write(pool: Pool, names: tuple[str, str], given: dict[str, Any]) -> None:
     if action not in ("allow", "deny"):
         raise Refusal(400, f"Action is allow or deny, not {action[:100]!a}")
     description = given.get("description", "")
-    _intentions(pool).set(*names, allowed=action == "allow", description=description)
+    pool.calls.intentions.set(*names, allowed=action == "allow", description=description)
 
 
 async def _remove(pool: Pool, request: Request) -> bool:
-    _intentions(pool).remove(*_names(request))
+    pool.calls.intentions.remove(*_names(request))
     return True
 
 
 async def _authorize(pool: Pool, request: Request) -> Any:
     """For a server that has checked the certificate of its client."""
-    given = reading.body(request.body, CALL)
-    target, name = given.get("target"), given.get("client_cert_uri", "")
-    found = _SERVICE.fullmatch(name)
+    given, calls = reading.body(request.body, CALL), pool.calls
+    target, uri = given.get("target"), given.get("client_cert_uri", "")
+    found = _SERVICE.fullmatch(uri)
     if not target or found is None:
         raise Refusal(400, "Target is a service, and ClientCertURI like spiffe://.../svc/web")
-    source, intentions = unquote(found[1]), _intentions(pool)
-    rule = intentions.decisive(source, target)
+    pool.desk.check_joined()  # after a restart it knows no rules yet
+    name = name_in(uri) if _can_sign(calls) else None
+    if name is None and _can_sign(calls) and _is_ours(found[1]):
+        reason = "the trust domain of the certificate does not fit its datacentre and service"
+        return {"Authorized": False, "Reason": reason}
+    allowed, rule = calls.decide(name or unquote(found[2]), target)
     reason = "no intention fits, so the default counts"
     if rule is not None:
         reason = f"the intention {rule.source} => {rule.destination} (precedence {rule.precedence})"
-    return {"Authorized": intentions.allows(source, target), "Reason": reason}
+    return {"Authorized": allowed, "Reason": reason}
+
+
+def _can_sign(calls: Calls) -> bool:
+    return calls.policy.signed or bool(calls.services.node.keyring.keys)
+
+
+def _is_ours(domain: str) -> bool:
+    """Whether the root of a datacentre could sign in this domain. Others are those of the server's
+    own authority, and there only the name of the service counts."""
+    domain = unquote(domain).lower()
+    return ".consul" in domain and not CONSULS_DOMAIN.fullmatch(domain.removesuffix(".consul"))
 
 
 def _shown(one: Intention) -> dict[str, Any]:
@@ -163,14 +194,14 @@ def _shown(one: Intention) -> dict[str, Any]:
 
 
 ROUTES: Routes = {
-    "connect/intentions": {"GET": _Rules(INTENTION, _all), "POST": _create},
+    "connect/intentions": {"GET": _Rules(_all), "POST": _create},
     "connect/intentions/exact": {
-        "GET": _Rules(INTENTION, _exact),
+        "GET": _Rules(_exact),
         "PUT": _set,
         "DELETE": _remove,
     },
     "connect/intentions/": {"GET": _get, "PUT": _change, "DELETE": _delete},
-    "connect/intentions/match": {"GET": _Rules(INTENTION, _matching)},
-    "connect/intentions/check": {"GET": _Rules(INTENTION, _check)},
+    "connect/intentions/match": {"GET": _Rules(_matching)},
+    "connect/intentions/check": {"GET": _Rules(_check)},
     "agent/connect/authorize": {"PUT": _authorize, "POST": _authorize},
 }

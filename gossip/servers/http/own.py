@@ -9,49 +9,92 @@ from hashlib import sha256
 from typing import Any
 
 from gossip._text import printable
-from gossip.catalog import TTL, Check, Health, Host, Service, of_node
+from gossip.catalog import TTL, Check, Health, Host, Kind, Script, Service, of_node
 from gossip.catalog.definitions import check, service
 from gossip.catalog.fields import CHECK_UPDATE
+from gossip.catalog.proxies import placed
 from gossip.catalog.records import worst
 from gossip.servers.http import reading, shapes
 from gossip.servers.http.reading import Refusal, accepted, flag, parsed
 from gossip.servers.http.requests import Act, Pool, Reply, Request, Routes, reply_of
 
+_ENDINGS = "", "-proxy", "-sidecar-proxy", "-connect"
+
 
 async def _register(pool: Pool, request: Request) -> None:
     given = accepted(service(parsed(request.body), scripts=pool.scripts))
     replace = flag(request.query, "replace-existing-checks")
-    await pool.services.register(**given, replace_checks=replace)
+    both = [given, *filter(None, [given.pop("sidecar", None)])]
+    for each in both:
+        _check_may_register(pool, request, each)
+    for each in both:
+        await pool.services.register(**placed(each, pool.services.own), replace_checks=replace)
+
+
+def _check_may_register(pool: Pool, request: Request, given: dict[str, Any]) -> None:
+    """Raises Refusal unless the client may have this service, and the one that it replaces."""
+    fields = {name: value for name, value in given.items() if name != "check"}
+    _check_owner(request, Service(**fields))
+    _check_owner(request, pool.services.own.get(given["id"]))
+    _check_kinds(request, given["check"])
+
+
+def _check_owner(request: Request, one: Service | None) -> None:
+    """A proxy belongs to its service. Its name must say so: else it could take that of another."""
+    if one is None:
+        return
+    of = one.stands_for or one.name
+    request.check_is(one.kind if one.kind == "mesh-gateway" else of)
+    if one.name.lower() not in (f"{of.lower()}{ending}" for ending in _ENDINGS):
+        request.check_is(one.name)
+
+
+def _check_kinds(request: Request, kinds: Iterable[Kind]) -> None:
+    if request.scope is not None and any(isinstance(each, Script) for each in kinds):
+        raise Refusal(403, "Permission denied: a check that runs a program needs the full token")
 
 
 async def _deregister(pool: Pool, request: Request) -> None:
-    _known_service(pool, request.rest)
+    _known_service(pool, request, request.rest)
     await pool.services.deregister(request.rest)
 
 
 async def _register_check(pool: Pool, request: Request) -> None:
     given = accepted(check(parsed(request.body), scripts=pool.scripts))
     if given["service_id"]:
-        _known_service(pool, given["service_id"])
+        _known_service(pool, request, given["service_id"])
+    else:
+        _check_may_change_node(request)
+    _check_kinds(request, [given["check"]])
     await pool.services.add_check(**given)
 
 
 async def _deregister_check(pool: Pool, request: Request) -> None:
-    _known_check(pool, request.rest)
+    _known_check(pool, request, request.rest)
     await pool.services.remove_check(request.rest)
 
 
-def _known_service(pool: Pool, id: str) -> None:
+def _known_service(pool: Pool, request: Request, id: str) -> None:
     if id not in pool.services.own:
         raise Refusal(404, f"Unknown service ID {_quoted(id)}: give the ID, not the name")
+    _check_owner(request, pool.services.own[id])
 
 
-def _known_check(pool: Pool, id: str) -> None:
+def _check_may_change_node(request: Request) -> None:
+    if request.scope is not None:
+        raise Refusal(403, "Permission denied: a check of the node counts for all its services")
+
+
+def _known_check(pool: Pool, request: Request, id: str) -> None:
     checks = pool.services.own_checks
     if id not in checks:
         meant = [each.id for each in checks.values() if each.service_id == id]
         hint = f"did you mean {_quoted(meant[0])}?" if meant else "give the ID, not the name"
         raise Refusal(404, f"Unknown check ID {_quoted(id)}: {hint}")
+    if checks[id].service_id:
+        _known_service(pool, request, checks[id].service_id)
+    else:
+        _check_may_change_node(request)
 
 
 def _quoted(id: str) -> str:
@@ -61,18 +104,19 @@ def _quoted(id: str) -> str:
 
 def _told(status: Health) -> Act:
     async def tell(pool: Pool, request: Request) -> None:
-        _report(pool, request.rest, status, request.query.get("note", ""))
+        _report(pool, request, status, request.query.get("note", ""))
 
     return tell
 
 
 async def _update_check(pool: Pool, request: Request) -> None:
     given = reading.body(request.body, CHECK_UPDATE)
-    _report(pool, request.rest, given.get("status", ""), given.get("output", ""))
+    _report(pool, request, given.get("status", ""), given.get("output", ""))
 
 
-def _report(pool: Pool, id: str, status: str, output: str) -> None:
-    _known_check(pool, id)
+def _report(pool: Pool, request: Request, status: str, output: str) -> None:
+    id = request.rest
+    _known_check(pool, request, id)
     if pool.services.own_checks[id].type != TTL.type:
         text = "the agent finds out by itself how the service is"
         raise Refusal(500, f"CheckID {_quoted(id)} does not have associated TTL: {text}")
@@ -121,7 +165,7 @@ def _shown(pool: Pool, checks: Iterable[Check]) -> list[dict[str, Any]]:
 
 
 async def _maintain_service(pool: Pool, request: Request) -> None:
-    _known_service(pool, request.rest)
+    _known_service(pool, request, request.rest)
     await _maintain(pool, request)
 
 

@@ -13,9 +13,11 @@ from multidict import MultiMapping
 import gossip
 from gossip.catalog import Host, Services
 from gossip.consensus import Group
+from gossip.desk.calls.calls import Calls
 from gossip.desk.desk import Desk
 from gossip.servers.http.event_log import EventLog
 from gossip.servers.http.filters import Kind, chosen
+from gossip.servers.http.reading import Refusal
 from gossip.servers.http.wan.elsewhere import Elsewhere
 
 
@@ -30,6 +32,7 @@ class Request:
         meta: what nodes must have in their metadata: the parameters `node-meta`.
         body: what was sent with it.
         accept: the kinds of answers that the client takes, as the header has them.
+        scope: the services, in lower case, that the client may be and change; None: all.
     """
 
     rest: str
@@ -38,6 +41,13 @@ class Request:
     meta: frozenset[tuple[str, str]]
     body: bytes
     accept: str = ""
+    scope: frozenset[str] | None = frozenset()
+
+    def check_is(self, service: str) -> None:
+        """Raises Refusal unless the client may act as this service."""
+        if self.scope is not None and service.lower() not in self.scope:
+            text = f"this client is not the service {service[:100]!a}"
+            raise Refusal(403, f"Permission denied: {text}; see --identity")
 
     def chosen(self, rows: Iterable[Any], fields: Kind) -> list[Any]:
         """The rows that pass the parameter `filter`; fields: what they have. Raises Refusal."""
@@ -56,9 +66,9 @@ class Pool:
         desk: the agent that answers.
         datacenter: how the pool is called.
         events: what was fired in it.
+        calls: signs for services, and keeps their rules.
         keyed: whether clients need a token.
         scripts: whether clients may register checks that run programs.
-        allows_calls: whether a service may call another one where no intention fits.
         metrics: gives the metrics of the agent as Prometheus reads them.
         on_leave: makes the agent leave the pool, and end.
         elsewhere: the way to other datacentres, if there is one.
@@ -68,7 +78,7 @@ class Pool:
     desk: Desk
     datacenter: str
     events: EventLog
-    allows_calls: bool = True
+    calls: Calls
     keyed: bool = False
     scripts: bool = False
     metrics: Callable[[], bytes] | None = None
@@ -104,6 +114,7 @@ class Reply:
         index: the index of what was read; 0 if it has none.
         content_hash: what clients give to wait for another answer, where there is no index.
         allow: the methods that its path has, for clients that ask for them or use another one.
+        headers: any others.
     """
 
     status: int
@@ -112,6 +123,7 @@ class Reply:
     index: int = 0
     content_hash: str = ""
     allow: str = ""
+    headers: Mapping[str, str] = field(default_factory=dict)
 
 
 _encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode

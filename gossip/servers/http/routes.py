@@ -12,6 +12,7 @@ from gossip.servers.http import (
     agreed,
     asking,
     catalogue,
+    connect,
     events,
     external,
     intentions,
@@ -31,6 +32,7 @@ ROUTES: Routes = {
     **events.ROUTES,
     **kv.ROUTES,
     **intentions.ROUTES,
+    **connect.ROUTES,
     **snapshot.ROUTES,
     **asking.ROUTES,
 }
@@ -39,7 +41,7 @@ WITH_GROUP: Routes = {**ROUTES, **agreed.ROUTES}
 """Those of an agent that is given a group."""
 
 _NEEDS_AGREEMENT = "needs a majority that agrees: start the agents with --raft"
-_NO_MESH = "is not there: it is for a service mesh"
+_NO_MESH = "is not there: it is for Envoy, and for parts of Consul's mesh that are not here"
 _EDITION = "is not there: it is for Consul Enterprise"
 MISSING: Mapping[str, str] = {
     **dict.fromkeys(("session/", "txn"), _NEEDS_AGREEMENT),
@@ -55,8 +57,8 @@ MISSING: Mapping[str, str] = {
     **dict.fromkeys(("partition", "partition/", "namespace/", "namespaces"), _EDITION),
     **dict.fromkeys(
         (
-            *("agent/connect/", "catalog/connect/", "catalog/gateway-services/", "config"),
-            *("config/", "connect/", "discovery-chain/", "exported-services", "health/connect/"),
+            *("agent/connect/", "catalog/gateway-services/", "config"),
+            *("config/", "connect/", "discovery-chain/", "exported-services"),
             *("health/ingress/", "internal/", "peering", "peering/", "peerings"),
         ),
         _NO_MESH,

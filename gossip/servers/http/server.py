@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable, Mapping
+from contextlib import AsyncExitStack
 from ipaddress import ip_address
 from typing import Self
 
@@ -13,6 +14,7 @@ from gossip._closing import Closing
 from gossip._guard import place_to_serve
 from gossip.catalog import Services
 from gossip.consensus import Group
+from gossip.desk.calls.calls import Calls
 from gossip.desk.desk import Desk
 from gossip.servers.http.api import API
 from gossip.servers.http.connections import Listener
@@ -20,6 +22,7 @@ from gossip.servers.http.event_log import EventLog
 from gossip.servers.http.page import Page
 from gossip.servers.http.requests import Pool
 from gossip.servers.http.tokens import Tokens
+from gossip.servers.http.wan import roots
 from gossip.servers.http.wan.elsewhere import Elsewhere
 
 DEFAULT_PORT = 8500
@@ -45,6 +48,7 @@ class Server(Closing):
         ready: Callable[[], bool] = lambda: True,
         token: str = "",
         read_token: str = "",
+        service_tokens: Mapping[str, str] | None = None,
         tls: ssl.SSLContext | None = None,
         plaintext: bool = False,
         scripts: bool = False,
@@ -66,6 +70,8 @@ class Server(Closing):
                 server has failed: after "there is none" they would drop every instance.
             token: what clients must send; needed beyond loopback, and used on loopback where given.
             read_token: with this one clients can only read.
+            service_tokens: by the names of services. With one of them a client can only be that
+                service: get its certificate, register it, and read rules and health.
             tls: the certificate, as `ssl.SSLContext` has it: then the server speaks HTTPS.
             plaintext: allow addresses beyond loopback without a certificate: who is between a
                 client and the server can read its token.
@@ -79,12 +85,12 @@ class Server(Closing):
             group: agrees on all keys, so that `cas`, locks, sessions and transactions work. Give
                 one to each agent of the pool that serves keys.
             elsewhere: the way to other datacentres, for questions with `dc`.
-            desk: of an agent: stands for `ready`, `group` and `on_reload`.
+            desk: of an agent: stands for `ready`, `group`, `allow_calls` and `on_reload`.
 
         Raises:
             ArgumentError: the address cannot be used.
         """
-        tokens = Tokens(token, read_token)
+        tokens = _tokens(token, read_token, service_tokens)
         self.tls = tls
         self._is_keyed = bool(tokens)
         if scripts and not token:
@@ -105,13 +111,16 @@ class Server(Closing):
         desk = desk or Desk(
             services.node, services=services, group=group, ready=ready, reload=on_reload
         )
+        self._has_own_calls = desk.calls is None
+        self.calls = desk.calls = desk.calls or Calls(services, datacenter, allows=allow_calls)
+        self._elsewhere = elsewhere
         pool = Pool(
             desk,
             datacenter,
             self._events,
+            self.calls,
             keyed=bool(tokens),
             scripts=scripts,
-            allows_calls=allow_calls,
             metrics=metrics,
             on_leave=on_leave,
             elsewhere=elsewhere,
@@ -119,7 +128,8 @@ class Server(Closing):
         self.page = Page(pool)
         self.api = API(pool, tokens, self.page)
         self._listener: Listener | None = None
-        self._following: asyncio.Task[None] | None = None
+        self._following: list[asyncio.Task[None]] = []
+        self._until = AsyncExitStack()
 
     @property
     def address(self) -> gossip.Address:
@@ -138,12 +148,14 @@ class Server(Closing):
         """How many answers it gave, by the first digit of their status, as `2xx`."""
         return {} if self._listener is None else self._listener.answers
 
-    def take(self, token: str, read_token: str) -> None:
+    def take(
+        self, token: str, read_token: str, service_tokens: Mapping[str, str] | None = None
+    ) -> None:
         """From now on clients must send these tokens. Raises ArgumentError if there was one at the
         start and now is none, or the other way round."""
-        if self._is_keyed != bool(token or read_token):
+        tokens = _tokens(token, read_token, service_tokens)
+        if self._is_keyed != bool(tokens):
             raise gossip.ArgumentError("a server with tokens needs one, and one without takes none")
-        tokens = Tokens(token, read_token)
         if tokens != self.api.tokens:
             self.api.tokens = tokens
             self.page.end_streams()
@@ -156,19 +168,32 @@ class Server(Closing):
         """
         self._listener = await Listener.open(self.api.answer, "HTTP", self._bind, self.tls)
         self.page.start()
-        self._following = asyncio.create_task(self._events.follow())
+        self._following = [asyncio.create_task(self._events.follow())]
+        if self._elsewhere is not None and not self.calls.policy.foreign:
+            self._following.append(asyncio.create_task(roots.follow(self.calls, self._elsewhere)))
+        if self._has_own_calls:
+            await self._until.enter_async_context(self.calls.running())
         return self
 
     async def close(self) -> None:
         """Answers those that wait, and closes all connections."""
         self.api.close()
         await self.page.close()
-        if self._following is not None:
-            self._following.cancel()
-            await asyncio.wait([self._following])
+        for task in self._following:
+            task.cancel()
+            await asyncio.wait([task])
+        await self._until.aclose()
         if self._listener is not None:
             await self._listener.close()
             self._listener = None
 
     async def __aenter__(self) -> Self:
         return await self.start()
+
+
+def _tokens(token: str, read_token: str, services: Mapping[str, str] | None) -> Tokens:
+    """Raises ArgumentError."""
+    own = {name.lower(): each for name, each in (services or {}).items()}
+    if {token, read_token} & {*own.values()}:
+        raise gossip.ArgumentError("the token of a service must not be one of the other tokens")
+    return Tokens(token, read_token, own)

@@ -15,12 +15,14 @@ NODE: Fields = {
     **dict.fromkeys(("TaggedAddresses", "Meta"), MAP),
 }
 SERVICE: Fields = {
-    **dict.fromkeys(("ID", "Service", "Address"), str),
+    **dict.fromkeys(("ID", "Service", "Address", "Kind"), str),
     "Tags": (str,),
     "Meta": MAP,
     "Port": int,
     "Weights": {"Passing": int, "Warning": int},
     "EnableTagOverride": bool,
+    "Proxy": {"DestinationServiceName": str, "DestinationServiceID": str, "LocalServicePort": int},
+    "Connect": {"Native": bool},
 }
 ROW: Fields = {
     **{"NodeMeta" if name == "Meta" else name: kind for name, kind in NODE.items()},
@@ -88,6 +90,16 @@ def service(one: Service) -> dict[str, Any]:
         "Address": one.address,
         "Weights": {"Passing": passing, "Warning": warning},
         "EnableTagOverride": False,
+        **(_of_calls(one) if one.kind or one.native else {}),
+    }
+
+
+def _of_calls(one: Service) -> dict[str, Any]:
+    """Consul's clients read `Proxy` without a check, also that of a native service."""
+    return {
+        "Kind": one.kind,
+        "Proxy": {**one.proxy, "MeshGateway": {}, "Expose": {}},
+        "Connect": {"Native": True} if one.native else {},
     }
 
 

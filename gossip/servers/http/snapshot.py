@@ -34,9 +34,9 @@ AT_ONCE = 32
 async def _save(pool: Pool, request: Request) -> Reply:
     rows: list[Row] = []
     keys: Iterable[Row] = ()
-    for prefix in (INTENTION, EXTERNAL):
-        for record in pool.shared.find(prefix):
-            rows.append({"record": record.key, "value": b64encode(record.value).decode()})
+    external = {record.key: record.value for record in pool.shared.find(EXTERNAL)}
+    for key, value in {**pool.calls.book.read(), **external}.items():
+        rows.append({"record": key, "value": b64encode(value).decode()})
     index = 1
     if pool.group is None:
         check_place(pool)
@@ -68,7 +68,8 @@ async def _restore(pool: Pool, request: Request) -> Any:
     rows = await asyncio.to_thread(unpacked, request.body, STATE_BYTES_MAX)
     keys = [row for row in rows if "key" in row]
     shared = {row["record"]: b64decode(row["value"]) for row in rows if "record" in row}
-    prefixes = [INTENTION, EXTERNAL]
+    rules = {key: shared.pop(key) for key in list(shared) if key.startswith(INTENTION)}
+    prefixes = [EXTERNAL]
     if pool.group is None:
         check_place(pool)
         prefixes.append(KEY)
@@ -81,6 +82,9 @@ async def _restore(pool: Pool, request: Request) -> Any:
     else:
         sessions = [row for row in rows if "id" in row]
         await pool.group.kv.restore(_pages(keys, sessions))
+    book = pool.calls.book
+    if rules != book.read():
+        book.write({**dict.fromkeys(book.read()), **rules})
     _replace(pool, shared, prefixes)
     return {"Keys": len(keys)}
 

@@ -6,8 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from hmac import compare_digest
 
-_READING = ("GET", "HEAD")
-_SECRET = "/v1/operator/"
+READING = ("GET", "HEAD")
+LEAF = "/v1/agent/connect/ca/leaf/"
+SECRET = ("/v1/operator/", LEAF)
+"""Paths whose answers have keys."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,40 +20,47 @@ class Tokens:
     Attributes:
         full: with it a client may do everything; empty: nobody may.
         reading: with it a client may only read; empty: there is no such token.
+        services: with one of these a client may only be that service; by the names in lower case.
     """
 
     full: str = field(default="", repr=False)
     reading: str = field(default="", repr=False)
+    services: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     def __bool__(self) -> bool:
-        return bool(self.full or self.reading)
+        return bool(self.full or self.reading or self.services)
+
+    def services_of(self, sent: str) -> frozenset[str]:
+        """Those that have this token."""
+        return frozenset(name for name, token in self.services.items() if _same(sent, token))
 
     def objection(
         self, method: str, path: str, headers: Mapping[str, str], query: Mapping[str, str]
     ) -> str | None:
         """Why a request is refused; None if it may pass."""
-        given = _given(headers, query)
-        if _same(given, self.full):
+        sent = given(headers, query)
+        if _same(sent, self.full):
             return None
-        if _same(given, self.reading):
-            if method not in _READING:
+        if _same(sent, self.reading):
+            if method not in READING:
                 return "Permission denied: this token only reads"
-            if path.startswith(_SECRET):
-                return "Permission denied: this token does not read the keys of the pool"
+            if path.startswith(SECRET):
+                whose = "services" if path.startswith(LEAF) else "the pool"
+                return f"Permission denied: this token does not read the keys of {whose}"
             return None
-        said = "this token is not known" if given else "a token is needed"
+        said = "this token is not known" if sent else "a token is needed"
         return f"Permission denied: {said}; send it as X-Consul-Token"
 
 
-def _given(headers: Mapping[str, str], query: Mapping[str, str]) -> str:
+def given(headers: Mapping[str, str], query: Mapping[str, str]) -> str:
     """The token of a request, in the three ways that Consul's clients have."""
     scheme, _, bearer = headers.get("Authorization", "").partition(" ")
-    given = headers.get("X-Consul-Token") or (bearer if scheme.lower() == "bearer" else "")
+    header = headers.get("X-Consul-Token") or (bearer if scheme.lower() == "bearer" else "")
     sent = query.get("token", "").replace(" ", "+")  # tokens have no spaces: so "+" arrives
-    return given.strip() or sent
+    return header.strip() or sent
 
 
-def _same(given: str, token: str) -> bool:
+def _same(sent: str, token: str) -> bool:
     """Takes as long for a wrong token that is nearly right."""
-    known, said = (text.encode("utf-8", "surrogateescape") for text in (token, given))
+    known, said = (text.encode("utf-8", "surrogateescape") for text in (token, sent))
     return bool(token) and compare_digest(known, said)

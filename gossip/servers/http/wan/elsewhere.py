@@ -24,7 +24,7 @@ SHARED = tuple(
     f"/v1/{path}"
     for path in (
         *("catalog/", "health/", "kv/", "session/", "txn", "coordinate/", "connect/intentions"),
-        *("event/fire/", "status/"),
+        *("event/fire/", "status/", "connect/ca/"),
     )
 )
 """What another datacentre may be asked. The rest is about one agent."""

@@ -16,7 +16,9 @@ import gossip
 from gossip._closing import Closing
 from gossip._tls.trust import Trust, trust_of
 from gossip.catalog.records import GATEWAY
+from gossip.servers.http.access import NOBODY, is_common
 from gossip.servers.http.connections import Listener
+from gossip.servers.http.reading import Refusal
 from gossip.servers.http.ready import Answer
 from gossip.servers.http.server import Server
 from gossip.servers.http.wan.elsewhere import NO_PATH, SHARED, Elsewhere, OfGateway
@@ -48,7 +50,7 @@ class GatewayServer(Closing):
     ) -> None:
         """trust: None for a pool without a key, which must be on loopback. elsewhere: where it asks
         for others; without it, it only answers questions about its own datacentre."""
-        self._api = served.api
+        self._api, self._is_guarded = served.api, served.calls.guarded
         self._resolver = resolver
         self._listener: Listener | None = None
         self._bind = bind
@@ -85,7 +87,10 @@ class GatewayServer(Closing):
         is_own = request.query.get("dc") == self._datacenter
         if not path.startswith(SHARED) or not (is_own or self._elsewhere):
             return web.Response(status=500, text=f"{NO_PATH}\n")
-        answer = await self._api.answered(request, path)
+        if self._is_guarded and not is_common(request.method, path):
+            text = "Permission denied: through this gateway, rules and services can only be read"
+            return web.Response(status=403, text=f"{text}\n")
+        answer = await self._api.answered(request, path, NOBODY)
         if isinstance(answer, Answer):
             answer.stands = None  # else it would be given before the key is looked at
         return answer
@@ -93,7 +98,11 @@ class GatewayServer(Closing):
     def _objection(self, request: web.BaseRequest, path: str) -> str | None:
         """Connections last, and keys are removed because somebody else may have them."""
         if self._trust is None:  # then everybody on this machine can ask, as by HTTP
-            return self._api.objection(request, path)
+            try:
+                is_service = bool(self._api.admitted(request, path))
+            except Refusal as refusal:
+                return str(refusal)
+            return "Permission denied: this client is only a service" if is_service else None
         transport = request.transport
         if transport is None:
             return "the connection is closed"

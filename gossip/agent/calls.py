@@ -1,0 +1,106 @@
+"""The certificates and rules for calls between services."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from pathlib import Path, PurePath
+
+import gossip
+from gossip._io.files import on_disk, replace_file
+from gossip._io.key_sources import find_keys
+from gossip.agent.parts import Context, Part
+from gossip.agent.services import Catalogue
+from gossip.agent.settings import users_in
+from gossip.catalog.policy import POLICY
+from gossip.catalog.rulebooks import SignedList
+from gossip.desk.calls.calls import Calls
+from gossip.desk.calls.cautions import of_rules
+from gossip.keys import looks_chosen
+
+
+class Authority(Part):
+    """Signs for the services of this agent, and tells the pool how it treats calls."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        own = context.own
+        self._keys = self._service_keys()
+        self._calls = context.calls = Calls(
+            context.catalogue,
+            own.datacenter,
+            allows=own.default_intention == "allow",
+            users=users_in(own.identity) if own.identity else None,
+            service_keys=(lambda: self._keys) if self._keys else None,
+        )
+
+    @classmethod
+    def wanted(cls, context: Context) -> bool:
+        return Catalogue.wanted(context)
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        calls, folder = self._calls, self.context.own.data_dir
+        self.context.node.state[POLICY] = calls.policy.record()
+        keeping = None
+        if isinstance(calls.book, SignedList):
+            file = None if folder is None else Path(folder).expanduser() / "intentions"
+            if file is not None:
+                with suppress(OSError):  # there is none yet
+                    calls.book.learn(await on_disk(asyncio.get_running_loop(), file.read_bytes))
+            keeping = asyncio.create_task(self._keep(calls.book, file))
+        try:
+            async with calls.running():
+                yield
+        finally:
+            if keeping is not None:
+                keeping.cancel()
+
+    async def apply(self) -> None:
+        """Reads the keys again."""
+        self._keys = self._service_keys()
+        self._calls.certificates.look()
+        self._calls.rules_index.look()
+
+    def _service_keys(self) -> tuple[bytes, ...]:
+        """Raises ConfigError."""
+        file = self.context.own.service_key_file
+        if file is None:
+            return ()
+        keys = _keys_in(file)
+        if any(map(looks_chosen, keys)):
+            text = f"{file} has a key that looks like words: make one with gossip keygen"
+            raise gossip.ConfigError({"service_key_file": text})
+        if any(key in self.context.member.keyring for key in keys):
+            text = f"{file} has a key of the pool, which every member knows: make another one"
+            raise gossip.ConfigError({"service_key_file": text})
+        return keys
+
+    async def _keep(self, book: SignedList, file: Path | None) -> None:
+        """Writes the signed list after each change: any member can delete the pool's copy."""
+        calls, loop = self._calls, asyncio.get_running_loop()
+        with suppress(gossip.StateError):  # the node was closed
+            while True:
+                index = calls.rules_index.look()
+                for text in of_rules(calls):
+                    calls.warn(text)
+                if file is not None and book.time:
+                    try:
+                        await on_disk(loop, partial(_write, file, book.record()))
+                    except OSError as error:
+                        calls.warn(f"{file} cannot be written: {error.strerror}")
+                await calls.rules_index.changed(index)
+
+
+def _write(file: Path, record: bytes) -> None:
+    file.parent.mkdir(0o700, parents=True, exist_ok=True)
+    replace_file(file, record, 0o600, ".new")
+
+
+def _keys_in(file: str | PurePath) -> tuple[bytes, ...]:
+    try:
+        return find_keys(gossip.Config(bind="127.0.0.1:0", key_file=file), {})
+    except gossip.ConfigError as error:
+        raise gossip.ConfigError({"service_key_file": "; ".join(error.problems.values())}) from None

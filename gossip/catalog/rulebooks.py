@@ -1,0 +1,189 @@
+"""Where a pool keeps its intentions: in shared records, or in one list that agents sign.
+
+Both hold the same keys and values. Every member can write shared records, so only the signed list
+holds against a member that was taken over.
+"""
+
+from __future__ import annotations
+
+import hmac
+import json
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Protocol, TypeAlias
+
+import gossip
+
+INTENTION = "intention/"
+"""What the keys of intentions begin with."""
+
+CHANGED = "intentions-changed"
+"""The key of the time of their last change. By it a proxy sees that an agent has lost them."""
+
+SIGNED = "signed-intentions"
+"""The key of the shared record with the list."""
+
+Entries: TypeAlias = dict[str, tuple[int, str | None]]
+"""The number of the last change of each key, and its value; None after it was removed."""
+
+
+class Rulebook(Protocol):
+    def read(self) -> Mapping[str, bytes]:
+        """All values by their keys: the same object until something changes."""
+
+    def write(self, changes: Mapping[str, bytes | None]) -> None:
+        """None removes a key."""
+
+
+class Records:
+    """A shared record for each intention."""
+
+    unreadable = False
+
+    def __init__(self, node: gossip.Node | gossip.blocking.Node) -> None:
+        self._node = node
+        self._index = -1
+        self._found: Mapping[str, bytes] = {}
+
+    @property
+    def time(self) -> int:
+        """When the last change was made that this node knows, in microseconds; 0: never."""
+        text = self._node.state.shared.get(CHANGED, b"")
+        return int(text) if text.isdigit() and len(text) <= 18 else 0
+
+    def read(self) -> Mapping[str, bytes]:
+        shared = self._node.state.shared
+        index = shared.index_of(INTENTION)
+        if index != self._index:
+            self._found = {each.key: each.value for each in shared.find(INTENTION)}
+            self._index = index
+        return self._found
+
+    def write(self, changes: Mapping[str, bytes | None]) -> None:
+        shared = self._node.state.shared
+        for key, value in changes.items():
+            if value is None:
+                shared.pop(key, None)
+            else:
+                shared[key] = value
+        with suppress(gossip.NoRoomError):
+            shared[CHANGED] = b"%d" % _after(self.time)
+
+    def mend(self) -> None:
+        """Gives a time to intentions that an earlier release has made."""
+        if not self.time and self.read():
+            self.write({})
+
+
+class SignedList:
+    """All intentions in one shared record, which counts only with the signature of an agent.
+
+    Each change has a number, and of each key the highest number counts. So an older list changes
+    nothing, and no change is lost when two agents write at once. For this, removed keys stay.
+    """
+
+    def __init__(
+        self, node: gossip.Node, keys: Callable[[], Sequence[bytes]], datacenter: str
+    ) -> None:
+        """keys: gives those that only agents have; the first signs."""
+        self._node, self._keys = node, keys
+        self._purpose = f"rules {datacenter.lower()}"
+        self._entries: Entries = {}
+        self._found: Mapping[str, bytes] = {}
+        self._seen: object = None
+        self._published: Entries | None = {}
+
+    @property
+    def time(self) -> int:
+        """The highest number, which is a time in microseconds; 0 without a list."""
+        self.read()
+        return max((number for number, _ in self._entries.values()), default=0)
+
+    @property
+    def unreadable(self) -> bool:
+        """Whether the only list is one that no known key has signed, as after a change of keys."""
+        self.read()
+        return self._published is None and not self._entries
+
+    def read(self) -> Mapping[str, bytes]:
+        shared = self._node.state.shared
+        state = shared.index_of(SIGNED), tuple(self._keys())
+        if state != self._seen:
+            record = shared.get(SIGNED)
+            self._seen, self._published = state, {} if record is None else self.learn(record)
+        return self._found
+
+    def write(self, changes: Mapping[str, bytes | None]) -> None:
+        number = _after(self.time)
+        new = {key: (number, _text(value)) for key, value in changes.items()}
+        self._node.state.shared[SIGNED] = self._signed(self._entries | new)
+        self.read()
+
+    def learn(self, record: bytes) -> Entries | None:
+        """Takes over what is newer in a list, and returns the list; None if no agent signed it."""
+        signature, _, text = record.partition(b"\n")
+        if not is_sealed(signature, text, self._keys(), self._purpose):
+            return None
+        told = _entries_in(text)
+        newer = {key: new for key, new in told.items() if _wins(new, self._entries.get(key))}
+        if newer:
+            self._entries |= newer
+            self._found = _values_of(self._entries)
+        return told
+
+    def mend(self) -> None:
+        """Publishes the newest list if the pool has another one."""
+        self.read()
+        if self._entries and self._published != self._entries:
+            self._node.state.shared[SIGNED] = self.record()
+
+    def record(self) -> bytes:
+        """The newest list."""
+        return self._signed(self._entries)
+
+    def _signed(self, entries: Entries) -> bytes:
+        text = json.dumps(entries, sort_keys=True, separators=(",", ":")).encode()
+        return seal(text, self._keys()[0], self._purpose) + b"\n" + text
+
+
+def unchecked(record: bytes) -> Mapping[str, bytes]:
+    """What a list says, for members that lack the key to check its signature."""
+    return _values_of(_entries_in(record.partition(b"\n")[2]))
+
+
+def seal(text: bytes, key: bytes, purpose: str) -> bytes:
+    """Proves that somebody with this key wrote a text. It is of no use for another purpose."""
+    own = hmac.digest(key, f"gossip-services seal {purpose}".encode(), "sha256")
+    return hmac.digest(own, text, "sha256").hex().encode()
+
+
+def is_sealed(signature: bytes, text: bytes, keys: Sequence[bytes], purpose: str) -> bool:
+    return any(hmac.compare_digest(signature, seal(text, key, purpose)) for key in keys)
+
+
+def _after(last: int) -> int:
+    """The time now, or the next number if a clock was ahead."""
+    return max(last + 1, time.time_ns() // 1000)
+
+
+def _wins(new: tuple[int, str | None], old: tuple[int, str | None] | None) -> bool:
+    """Of two with one number all agents choose the same."""
+    return old is None or (new[0], new[1] or "") > (old[0], old[1] or "")
+
+
+def _entries_in(text: bytes) -> Entries:
+    try:
+        told = json.loads(text).items()
+        return {key: (int(n), None if value is None else str(value)) for key, (n, value) in told}
+    except (ValueError, TypeError, AttributeError, OverflowError, RecursionError):
+        return {}
+
+
+def _text(value: bytes | None) -> str | None:
+    return None if value is None else value.decode("latin-1")
+
+
+def _values_of(entries: Entries) -> Mapping[str, bytes]:
+    texts = ((key, text) for key, (_, text) in entries.items() if text is not None)
+    return {key: text.encode("latin-1", "replace") for key, text in texts}

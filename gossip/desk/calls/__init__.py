@@ -1,0 +1,1 @@
+"""What an agent does for calls between services: it signs, keeps the rules, and explains."""

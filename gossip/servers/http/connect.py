@@ -1,0 +1,154 @@
+"""What clients need for mutual TLS between services: `/v1/agent/connect/` and `/v1/connect/ca/`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from gossip._tls.names import Name, domain_of, name_problem
+from gossip.catalog.blocks import Type, block
+from gossip.desk.calls.calls import Counted
+from gossip.desk.calls.cautions import of_keys
+from gossip.servers.http import reading
+from gossip.servers.http.reading import Refusal
+from gossip.servers.http.requests import Pool, Reply, Request, Routes, Waited, encoded
+from gossip.servers.http.wan import roots
+
+if TYPE_CHECKING:
+    from cryptography.x509 import Certificate
+
+_TIME = "%Y-%m-%dT%H:%M:%SZ"
+
+_CALLS = block({Type.TEXT: "Source Datacenter Rule", Type.NUMBER: "Allowed Refused"})
+
+
+@dataclass(frozen=True)
+class _Roots(Waited):
+    """answer: gets the index."""
+
+    answer: Callable[[Pool, int], Any]
+
+    def index(self, pool: Pool, request: Request) -> int:
+        return pool.calls.certificates.roots_index.look()
+
+    async def changed(self, pool: Pool, request: Request, since: int) -> None:
+        await pool.calls.certificates.roots_index.changed(since)
+
+    async def read(self, pool: Pool, request: Request) -> Any:
+        return self.answer(pool, self.index(pool, request))
+
+
+class _Leaf(Waited):
+    """The answer has a private key, so nobody keeps it."""
+
+    steady = False
+
+    def index(self, pool: Pool, request: Request) -> int:
+        return pool.calls.certificates.leaves_index.look()
+
+    async def changed(self, pool: Pool, request: Request, since: int) -> None:
+        _check_leaf(pool, request)
+        await pool.calls.certificates.leaves_index.changed(since)
+
+    async def read(self, pool: Pool, request: Request) -> Reply:
+        _check_leaf(pool, request)
+        leaf, index = pool.calls.certificates.leaf(request.rest), self.index(pool, request)
+        for text in of_keys(pool.calls):
+            pool.calls.warn(text)
+        found = {
+            "SerialNumber": leaf.serial.to_bytes((leaf.serial.bit_length() + 7) // 8).hex(":"),
+            "CertPEM": leaf.certificate,
+            "PrivateKeyPEM": leaf.private,
+            "Service": leaf.name.service,
+            "ServiceURI": leaf.name.uri,
+            "ValidAfter": leaf.begin.strftime(_TIME),
+            "ValidBefore": leaf.end.strftime(_TIME),
+            "CreateIndex": index,
+            "ModifyIndex": index,
+        }
+        return Reply(200, encoded(found), True, headers={"Cache-Control": "no-store"})
+
+
+def _check_leaf(pool: Pool, request: Request) -> None:
+    """Raises Refusal unless this client may have the certificate."""
+    name, users = request.rest, pool.calls.users
+    if problem := name_problem(name):
+        pool.calls.warn(problem)
+        raise Refusal(400, problem)
+    request.check_is(name)
+    if request.scope is None and users is not None and name.lower() not in users:
+        raise Refusal(403, f"no user of this machine is the service {name}: see --identity")
+
+
+def _all_roots(pool: Pool, index: int) -> Any:
+    """Those of other datacentres stand apart. Consul's clients ignore trust domains, so with them
+    another datacentre could answer in the place of a service here."""
+    certificates = pool.calls.certificates
+    own = _own_roots(pool, index)
+    certificates.wanted.set()
+    others = [pem for _, pems in sorted(certificates.elsewhere.items()) for pem in pems]
+    return {**own, "RootsElsewhere": others}
+
+
+def _own_roots(pool: Pool, index: int) -> Any:
+    own = pool.calls.certificates.issuer.roots()
+    shown = [_root(pool, each, index) | {"Active": each is own[0]} for each in own]
+    domain = domain_of(pool.datacenter)
+    return {"ActiveRootID": shown[0]["ID"], "TrustDomain": domain, "Roots": shown}
+
+
+def _root(pool: Pool, root: Certificate, index: int) -> dict[str, Any]:
+    from cryptography.hazmat.primitives.hashes import SHA1
+
+    from gossip._tls.authority import pem_of
+
+    return {
+        "ID": root.fingerprint(SHA1()).hex(":"),
+        "Name": root.subject.rfc4514_string(),
+        "SerialNumber": root.serial_number % 2**64,  # clients have no room for more
+        "ExternalTrustDomain": pool.datacenter.lower(),
+        "NotBefore": root.not_valid_before_utc.strftime(_TIME),
+        "NotAfter": root.not_valid_after_utc.strftime(_TIME),
+        "RootCert": pem_of(root),
+        "IntermediateCerts": None,
+        "CreateIndex": index,
+        "ModifyIndex": index,
+    }
+
+
+async def _configuration(pool: Pool, request: Request) -> Any:
+    is_foreign = pool.calls.policy.foreign
+    return {
+        "Provider": "files" if is_foreign else "gossip",
+        "Config": {} if is_foreign else {"LeafCertTTL": "24h"},
+        "State": None,
+        "ForceWithoutCrossSigning": False,
+        "CreateIndex": 1,
+        "ModifyIndex": 1,
+    }
+
+
+async def _count(pool: Pool, request: Request) -> None:
+    """A proxy reports who has called its service since its last report."""
+    request.check_is(request.rest)
+    given = reading.parsed(request.body)
+    if not isinstance(given, list):
+        raise Refusal(400, "the body is a list of callers")
+    for each in [reading.body(encoded(each), _CALLS) for each in given]:
+        names = each.get("source", ""), each.get("datacenter") or pool.datacenter, request.rest
+        if not any(map(name_problem, names)):
+            source, datacenter, destination = map(str.lower, names)
+            for allowed, field in (True, "allowed"), (False, "refused"):
+                counted = Counted(str(Name(source, datacenter)), destination, allowed)
+                pool.calls.count(counted, min(each.get(field, 0), 2**32))
+
+
+ROUTES: Routes = {
+    "agent/connect/ca/roots": {"GET": _Roots(_all_roots)},
+    "agent/connect/ca/leaf/": {"GET": _Leaf()},
+    "agent/connect/calls/": {"PUT": _count},
+    "connect/ca/roots": {"GET": _Roots(_own_roots)},
+    "connect/ca/configuration": {"GET": _configuration},
+    "connect/ca/elsewhere": {"GET": roots.tell},
+}

@@ -26,6 +26,7 @@ COMMANDS = {
     "demo": ("gossip.cli.demo", "Run a real cluster on this machine and watch it."),
     "agent": ("gossip.cli.agent", "Be a member of a pool and print what happens in it."),
     "validate": ("gossip.cli.validate", "Check the configuration files of an agent."),
+    "connect": ("gossip.cli.connect", "Connect a service with others by mutual TLS."),
     "keygen": ("gossip.cli.keygen", "Print a random key for a pool."),
     "decode": ("gossip.cli.decode", "Decode packets to JSON."),
     "recover": ("gossip.cli.recover", "Bring keys back when most machines with --raft are lost."),

@@ -37,9 +37,10 @@ GUESTS: Mapping[str, frozenset[str]] = {
     "consensus": frozenset(),
     "catalog": frozenset({"consensus"}),
     "desk": frozenset({"consensus", "catalog"}),
+    "mesh": frozenset({"catalog"}),
     **dict.fromkeys(_SERVERS, frozenset({"consensus", "catalog", "desk"})),
     "agent": frozenset({"contrib", "consensus", "catalog", "desk", *_SERVERS}),
-    "cli": frozenset({"contrib", "consensus", "catalog", "desk", *_SERVERS, "agent"}),
+    "cli": frozenset({"contrib", "consensus", "catalog", "desk", *_SERVERS, "agent", "mesh"}),
 }
 HELPERS = frozenset(
     {
@@ -79,6 +80,14 @@ SHOWN = frozenset(
             for name in ("Door", "not_bound", "streams")
         ),
         ("gossip/servers/http/connections.py", "gossip._io.door.Door"),
+        *(
+            ("gossip/mesh/sockets.py", f"gossip._io.{name}")
+            for name in ("door.MORE_FILES", "door.files_max", "door.not_bound", "listener.Listener")
+        ),
+        *(
+            ("gossip/mesh/registration.py", f"gossip._io.addresses.{name}")
+            for name in ("is_here", "is_unspecified", "source_towards")
+        ),
         ("gossip/desk/why.py", "gossip._io.calling.call"),
         ("gossip/desk/why.py", "gossip._io.reporting.misfits.remedy"),
         ("gossip/desk/why.py", "gossip._io.reporting.outside"),

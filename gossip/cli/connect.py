@@ -1,0 +1,219 @@
+"""`gossip connect`: mutual TLS for programs that know nothing of it, and gateways."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from ipaddress import ip_address, ip_network
+from typing import Any
+
+import click
+
+from gossip._tls.names import name_problem
+from gossip.agent.logs import log_to_stderr
+from gossip.cli import program
+from gossip.cli.output import NoAgent
+from gossip.cli.signals import on_signal
+from gossip.members import Address
+from gossip.mesh import AgentError
+from gossip.mesh.agent import DEFAULT_URL, Agent
+from gossip.mesh.gateway import Gateway
+from gossip.mesh.machine import Users, forbid_dumps, open_more_files
+from gossip.mesh.party import split_name
+from gossip.mesh.proxy import Plan, Proxy, Upstream
+
+GRACE_SECONDS = 3.0
+"""How long open calls may go on when the command ends."""
+
+_OF_PROXIES = "service", "argv", "upstreams", "local", "weight", "proxy_protocol", "users"
+_OF_GATEWAYS = "wan", "wan_advertise", "networks"
+
+
+class Parsed(click.ParamType):  # type: ignore[type-arg]  # generic only in newer versions
+    """A value that a function reads, which raises ValueError."""
+
+    def __init__(self, name: str, read: Callable[[str], object]) -> None:
+        self.name, self._read = name, read
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        try:
+            return self._read(value)
+        except ValueError as error:
+            self.fail(str(error), param, ctx)
+
+
+def _listening(text: str) -> Address:
+    return Address.parse(text, 0)
+
+
+def _local(text: str) -> Address:
+    found = Address.parse(f"127.0.0.1:{text}" if text.isdecimal() else text, 0)
+    if not found.port:
+        raise ValueError(f"{text!r} has no port")
+    return found
+
+
+def _upstream(text: str) -> Upstream:
+    name, _, place = text.partition(":")
+    split_name(name)
+    if not place:
+        raise ValueError(f"{text!r} has no port: write {name}:5432")
+    return Upstream(name, _local(place))
+
+
+_LOCAL, _LISTENING = Parsed("[IP:]PORT", _local), Parsed("IP[:PORT]", _listening)
+
+
+@click.command("connect")
+@click.argument("service", required=False)
+@click.argument("argv", nargs=-1, metavar="[-- PROGRAM...]")
+@click.option(
+    "--upstream",
+    "upstreams",
+    multiple=True,
+    type=Parsed("NAME[.DC]:[IP:]PORT", _upstream),
+    help="Make another service a port of 127.0.0.1. Repeatable.",
+)
+@click.option("--local", type=_LOCAL, help="Take calls for SERVICE, which listens here.")
+@click.option(
+    "--listen",
+    type=_LISTENING,
+    help="Where other machines call; by default a free port at the agent's address.",
+)
+@click.option("--weight", type=click.IntRange(1, 65535), help="Its share of the calls; default 1.")
+@click.option("--proxy-protocol", is_flag=True, help="Tell SERVICE who calls, by PROXY protocol 2.")
+@click.option(
+    "--user",
+    "users",
+    multiple=True,
+    metavar="NAME",
+    help="Who may use the ports of --upstream, beside root and you; '*' is everybody. Repeatable.",
+)
+@click.option("--gateway", is_flag=True, help="Pass calls on between networks and datacentres.")
+@click.option("--wan", type=_LISTENING, help="Where the gateway takes calls of other datacentres.")
+@click.option(
+    "--wan-advertise",
+    type=Parsed("IP:PORT", _local),
+    help="Where they reach --wan, if that is behind NAT.",
+)
+@click.option(
+    "--allow-network",
+    "networks",
+    multiple=True,
+    type=Parsed("CIDR", ip_network),
+    help="Where the gateway may call beside live members, such as the pods' network. Repeatable.",
+)
+@click.option("--http", default=DEFAULT_URL, show_default=True, metavar="URL", help="The agent.")
+@click.option("--token-file", type=click.Path(), help="File with the token of the agent's HTTP.")
+@click.option("--ca-file", type=click.Path(), help="The authority of an agent that serves HTTPS.")
+@click.option(
+    "--wait",
+    type=click.FloatRange(0),
+    default=60.0,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long to wait for the agent, and for upstreams before PROGRAM starts.",
+)
+def command(
+    http: str, token_file: str | None, ca_file: str | None, wait: float, **given: Any
+) -> None:
+    """Connect SERVICE with other services by mutual TLS.
+
+    \b
+      gossip connect db --local 5432          beside the database: takes its calls
+      gossip connect web --upstream db:5432   beside a caller: db is at 127.0.0.1:5432
+      gossip connect web --upstream db:5432 -- python job.py
+      gossip connect --gateway --wan 10.9.0.1:8443
+
+    PROGRAM starts when every upstream answers. The command hands signals on to it, ends with it,
+    and returns its exit code.
+    """
+    _check(given)
+    agent = Agent(http, token_file, ca_file)
+    server: Gateway | Proxy
+    if given["gateway"]:
+        server = Gateway(agent, given["listen"], *(given[name] for name in _OF_GATEWAYS))
+    else:
+        server = Proxy(agent, _plan(given))
+    log_to_stderr()
+    forbid_dumps()
+    try:
+        with asyncio.Runner(loop_factory=_fastest_loop()) as runner:
+            code = runner.run(_live(server, given["argv"], wait))
+    except AgentError as error:
+        if error.status:
+            raise
+        raise NoAgent(f"{error}: start `gossip agent`, or say where it is with --http") from None
+    click.get_current_context().exit(code)
+
+
+def _check(given: dict[str, Any]) -> None:
+    """Raises UsageError for options that do not fit together."""
+    if given["gateway"]:
+        if any(given[name] for name in _OF_PROXIES):
+            raise click.UsageError("a gateway is no service: start a second `gossip connect`")
+        if given["wan_advertise"] and not given["wan"]:
+            raise click.UsageError("--wan-advertise needs --wan")
+        if (
+            given["wan"]
+            and ip_address((given["wan_advertise"] or given["wan"]).host).is_unspecified
+        ):
+            raise click.UsageError("say where other gateways reach --wan, with --wan-advertise")
+    elif any(given[name] for name in _OF_GATEWAYS):
+        raise click.UsageError("--wan, --wan-advertise and --allow-network need --gateway")
+    elif not given["service"] or not (given["local"] or given["upstreams"]):
+        raise click.UsageError("name a service, and give --local or --upstream")
+    elif problem := name_problem(given["service"]):
+        raise click.UsageError(problem)
+    elif not given["local"] and any(given[name] for name in ("listen", "weight", "proxy_protocol")):
+        raise click.UsageError("--listen, --weight and --proxy-protocol need --local")
+    elif given["local"] in (each.at for each in given["upstreams"]):
+        raise click.UsageError("--local is the port of an upstream, so calls would go in circles")
+    elif given["argv"] and shutil.which(given["argv"][0]) is None:
+        raise click.UsageError(f"there is no program {given['argv'][0]!r}")
+
+
+def _plan(given: dict[str, Any]) -> Plan:
+    fields = {name: given[name] for name in ("upstreams", "local", "listen", "proxy_protocol")}
+    weight, users = given["weight"] or 1, Users(given["users"])
+    return Plan(given["service"], weight=weight, users=users, **fields)
+
+
+def _fastest_loop() -> Callable[[], asyncio.AbstractEventLoop] | None:
+    with suppress(ImportError):
+        import uvloop
+
+        return uvloop.new_event_loop
+    return None
+
+
+async def _live(server: Gateway | Proxy, argv: Sequence[str], wait: float) -> int:
+    """Serves until a signal comes or the program ends, and returns the exit code."""
+    work = asyncio.create_task(_serve(server, argv, wait))
+    signals: list[int] = []
+
+    def stop(number: int) -> None:
+        signals.append(number)
+        work.cancel()
+
+    on_signal(stop)
+    try:
+        return await work
+    except asyncio.CancelledError:
+        return 128 + signals[0] if argv else 0  # the program has not done its work
+    finally:
+        await server.close(GRACE_SECONDS)
+
+
+async def _serve(server: Gateway | Proxy, argv: Sequence[str], wait: float) -> int:
+    if not argv:
+        open_more_files()
+    await server.start(wait)
+    for line in server.lines():
+        click.echo(line, err=bool(argv))  # standard output is the program's
+    if isinstance(server, Proxy) and argv:
+        await server.reach_all(wait)
+        return await program.run(argv, open_more_files)  # which the program must not inherit
+    return await asyncio.get_running_loop().create_future()  # type: ignore[no-any-return]

@@ -1,0 +1,169 @@
+"""Asks an agent by Consul's HTTP API. It is this small so that `Mesh` needs no HTTP library."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+import ssl
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from os import PathLike
+from pathlib import Path
+from typing import Any, NamedTuple
+from urllib.parse import urlsplit
+
+from gossip._text import decode_text, one_line
+from gossip.errors import ConfigError, GossipError
+from gossip.mesh.errors import AgentError
+from gossip.mesh.notices import Notices
+from gossip.mesh.sockets import stopped
+
+DEFAULT_URL = "http://127.0.0.1:8500"
+
+ANSWER_SECONDS = 10.0
+WAIT_SECONDS = 30
+"""How long a question waits for a change. An agent that hangs is noticed after this."""
+AGAIN_SECONDS = 0.25
+"""The pause after a question that failed, on average."""
+
+
+class Answer(NamedTuple):
+    """The JSON of an answer, and its headers by their names in lower case."""
+
+    body: Any
+    headers: dict[str, str]
+
+
+class Agent:
+    """Where an agent is, and the questions that follow its answers."""
+
+    def __init__(
+        self,
+        url: str = DEFAULT_URL,
+        token_file: str | PathLike[str] | None = None,
+        ca_file: str | PathLike[str] | None = None,
+    ) -> None:
+        """Raises ConfigError."""
+        self.url = url if "://" in url else f"http://{url}"
+        try:
+            parts = urlsplit(self.url)
+            self.host, self.port = parts.hostname or "", parts.port or 8500
+            if parts.scheme not in ("http", "https") or not self.host or parts.path.strip("/"):
+                raise ValueError
+            self._head = f"Host: {parts.netloc}\r\n".encode("ascii")
+        except ValueError:
+            raise ConfigError({"http": f"write {DEFAULT_URL}, not {url!r}"}) from None
+        if token_file is not None:
+            self._head += b"X-Consul-Token: %s\r\n" % _token_in(token_file)
+        try:
+            is_secure = parts.scheme == "https"
+            self._tls = ssl.create_default_context(cafile=ca_file) if is_secure else None
+        except OSError as error:
+            raise ConfigError({"ca_file": f"{ca_file}: {error.strerror}"}) from None
+        self._tasks: list[asyncio.Task[None]] = []
+        self._notices = Notices()
+
+    async def ask(
+        self, path: str, body: object = None, *, method: str = "GET", wait: float = 0.0
+    ) -> Answer:
+        """One question about what follows `/v1/`. Raises AgentError."""
+        with self._failing():
+            async with asyncio.timeout(ANSWER_SECONDS + wait):
+                reader, writer = await asyncio.open_connection(self.host, self.port, ssl=self._tls)
+                try:
+                    data = b"" if body is None else json.dumps(body).encode()
+                    head = f"{method} /v1/{path} HTTP/1.0\r\nContent-Length: {len(data)}\r\n"
+                    writer.write(head.encode() + self._head + b"\r\n" + data)
+                    return await _read(reader, path)
+                finally:
+                    writer.transport.abort()
+
+    async def put(self, path: str, body: object = None) -> None:
+        """Changes something at the agent. Raises AgentError."""
+        await self.ask(path, body, method="PUT")
+
+    async def patiently(self, path: str, seconds: float) -> Answer:
+        """Like `ask`, but waits for an agent that is not there, or has not joined its pool yet."""
+        end = asyncio.get_running_loop().time() + seconds
+        while True:
+            try:
+                return await self.ask(path)
+            except AgentError as error:
+                if not _may_pass(error) or asyncio.get_running_loop().time() > end:
+                    raise
+                self._notices.warn("start", f"{error}; waiting for it")
+            await asyncio.sleep(AGAIN_SECONDS)
+
+    async def follow(self, path: str, take: Callable[[Answer], object], patience: float) -> None:
+        """Gives `take` the answer, and from now on each new one. Raises AgentError."""
+        first = await self.patiently(path, patience)
+        with self._failing():
+            take(first)
+        self.keep(self._follow(path, take, first))
+
+    async def _follow(self, path: str, take: Callable[[Answer], object], first: Answer) -> None:
+        waiting = f"{path}{'&' if '?' in path else '?'}wait={WAIT_SECONDS}s&index="
+        index = first.headers.get("x-consul-index", "")
+        while True:
+            try:
+                question = waiting + index if index.isdecimal() else path
+                answer = await self.ask(question, wait=WAIT_SECONDS)
+                with self._failing():
+                    take(answer)
+                before, index = index, answer.headers.get("x-consul-index", "")
+                self._notices.over("lost")
+                if index != before:
+                    continue
+            except GossipError as error:
+                index = ""  # a new process counts anew
+                self._notices.warn("lost", f"{error}; calls go on with what is known")
+            await asyncio.sleep(AGAIN_SECONDS * random.uniform(0.5, 1.5))
+
+    def keep(self, work: Awaitable[None]) -> None:
+        """Runs a task until `close`."""
+        self._tasks.append(asyncio.ensure_future(work))
+
+    async def close(self) -> None:
+        """Follows no answer any more."""
+        await stopped(self._tasks)
+
+    @contextmanager
+    def _failing(self) -> Iterator[None]:
+        try:
+            yield
+        except AgentError:
+            raise
+        except (OSError, EOFError) as error:
+            why = getattr(error, "verify_message", "")
+            raise AgentError(f"no agent answers at {self.url}{why and ': '}{why}") from None
+        except (ValueError, LookupError, TypeError, AttributeError, asyncio.LimitOverrunError):
+            raise AgentError(f"what answers at {self.url} is no agent", 502) from None
+
+
+def _may_pass(error: AgentError) -> bool:
+    return error.status in (0, 503) or "not joined yet" in str(error)
+
+
+async def _read(reader: asyncio.StreamReader, path: str) -> Answer:
+    first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
+    pairs = (line.partition(":") for line in lines if line)
+    headers = {name.lower(): value.strip() for name, _, value in pairs}
+    size = headers.get("content-length")
+    data = await (reader.read() if size is None else reader.readexactly(int(size)))
+    status = int(first.split()[1])
+    if status != 200:
+        text = one_line(data[:500].decode(errors="replace").strip())
+        raise AgentError(f"the agent refuses {path.partition('?')[0]}: {text}", status)
+    return Answer(json.loads(data or b"null"), headers)
+
+
+def _token_in(file: str | PathLike[str]) -> bytes:
+    try:
+        with suppress(UnicodeError):
+            token = decode_text(Path(file).expanduser().read_bytes()).strip()
+            if token and token.isprintable():
+                return token.encode()
+    except OSError as error:
+        raise ConfigError({"token_file": f"{file}: {error.strerror}"}) from None
+    raise ConfigError({"token_file": f"{file} must hold one line, the token"})

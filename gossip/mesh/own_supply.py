@@ -1,0 +1,94 @@
+"""Supplies a service that is a member itself: its node has the key of the pool, and the rules."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from math import inf
+
+import gossip
+from gossip._tls.authority import Leaf, pem_of
+from gossip._tls.identity import Identity
+from gossip._tls.signer import Signer
+from gossip.catalog.intentions import INTENTION, Intentions
+from gossip.catalog.policy import POLICY, policy_of
+from gossip.mesh.admission import Rules
+from gossip.mesh.agent import Agent
+from gossip.mesh.notices import Notices
+from gossip.mesh.party import Party
+from gossip.mesh.sockets import stopped
+from gossip.mesh.supply import Supply
+
+LOOK_SECONDS = 0.5
+"""Keys tell nobody when they change."""
+
+
+class OwnSupply:
+    """Signs the certificate of one service, and follows the rules."""
+
+    def __init__(self, node: gossip.Node, party: Party, datacenter: str) -> None:
+        """datacenter: empty for that of the agents."""
+        self._node, self._party, self._given = node, party, datacenter
+        self._signers: dict[str, Signer] = {}
+        self._leaf: tuple[object, Leaf] | None = None
+        self._roots = ""
+        self._notices = Notices()
+
+    def needs_agent(self) -> bool:
+        """Whether certificates from the key of the pool count for nothing."""
+        return policy_of(self._node).signed
+
+    def look(self) -> None:
+        """Brings the service up to date. Raises StateError if no key can sign."""
+        node, party, policy = self._node, self._party, policy_of(self._node)
+        wanted = party.service, "*"
+        listed = (each for each in Intentions(node).all() if each.destination.lower() in wanted)
+        party.admission.take(Rules(tuple(listed), policy.allows))
+        datacenter = self._given or policy.datacenter or next(iter(self._signers), "dc1")
+        if datacenter not in self._signers:
+            self._signers = {datacenter: Signer(lambda: node.keyring.keys, datacenter, node.name)}
+        signer = self._signers[datacenter]
+        signer.look()
+        roots, edition = "".join(map(pem_of, signer.roots())), (signer, signer.edition)
+        if self._leaf is None or self._leaf[0] != edition:
+            self._leaf, self._roots = (edition, signer.leaf(party.service)), ""
+        if roots != self._roots:
+            leaf = self._leaf[1]
+            party.renew(Identity(leaf.name, leaf.certificate, leaf.private, roots))
+            self._roots = roots
+
+    async def follow(self, agent: Agent) -> None:
+        """Looks again at each change, until agents get a service key. Then `agent` takes over."""
+        try:
+            while not self.needs_agent():
+                await self._look_and_wait()
+        except gossip.StateError:  # the node is closed, so nobody tells of new rules
+            self._party.end()
+            return
+        self._party.end()
+        self._notices.warn("key", f"agents sign for services now: {self._party.service} asks one")
+        while True:
+            try:
+                await Supply(agent, self._party).start(inf)
+                return
+            except gossip.GossipError as error:
+                self._notices.warn("agent", str(error))
+            await asyncio.sleep(LOOK_SECONDS)
+
+    async def _look_and_wait(self) -> None:
+        state = self._node.state
+        watched = (state, POLICY, state.index), (state.shared, INTENTION, state.shared.index)
+        try:
+            self.look()
+        except gossip.StateError as error:
+            self._notices.warn(
+                "look", f"{self._party.service} cannot renew its certificate: {error}"
+            )
+        waits = [asyncio.create_task(of.changed(key, since=since)) for of, key, since in watched]
+        try:
+            await asyncio.wait(waits, timeout=LOOK_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            await stopped(waits)
+            for each in waits:
+                with suppress(asyncio.CancelledError):
+                    each.exception()  # the next look gets the same error

@@ -1,0 +1,220 @@
+"""How one service begins a call, and how it takes one.
+
+In TLS 1.3 the caller has finished its handshake before the other side has seen its certificate. So
+where both sides agree on `PROTOCOL`, the called one first says what becomes of the call, in one
+byte. A caller thus learns which rule refused it, and can try another instance before a byte of its
+program is spent. Other peers, such as Consul's proxy, say nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import ssl
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from typing import Final
+
+from gossip._text import printable
+from gossip._tls.identity import Identity, peer_in
+from gossip._tls.names import Name, name_problem
+from gossip._tls.transport import Tls
+from gossip.errors import ArgumentError, StateError
+from gossip.members import Address
+from gossip.mesh.admission import Admission, seen_from
+from gossip.mesh.errors import RefusedError, UnreachableError
+from gossip.mesh.notices import Notices
+from gossip.mesh.sockets import HEAD_START, connected, first_of
+
+PROTOCOL: Final = "gossip-call/1"
+TAKEN: Final = b"+"
+REFUSED: Final = b"-"
+"""The reason follows, as text."""
+DOWN: Final = b"?"
+"""The program behind the proxy takes no connection."""
+
+# A server in Go refuses a caller with whom it shares no protocol, unless it offers HTTP/1.1.
+_OFFERED: Final = PROTOCOL, "http/1.1"
+_REASON_BYTES: Final = 512
+
+PEER: Final = "gossip_peer"
+"""The attribute in which a connection that was checked has the name of its peer."""
+
+BEGIN_SECONDS = 10.0
+"""How long it may take until a call is taken."""
+
+RETRY_SECONDS = 3.0
+"""For this long all instances are tried again: a proxy that restarts is back by then."""
+
+
+class Party:
+    """One service, as it calls and is called.
+
+    Attributes:
+        service: its name, in lower case.
+        identity: its certificate and roots; None while it has none.
+        admission: who may call it.
+    """
+
+    def __init__(self, service: str) -> None:
+        if problem := name_problem(service):
+            raise ArgumentError(problem)
+        self.service = service.lower()
+        self.identity: Identity | None = None
+        self.admission = Admission()
+        self._notices = Notices()
+
+    def known(self) -> Identity:
+        """Its identity. Raises StateError if it has none."""
+        identity = self.identity
+        if identity is None:
+            raise StateError(f"{self.service} has no certificate now")
+        return identity
+
+    def renew(self, identity: Identity) -> None:
+        """New calls use this from now on. Raises StateError if OpenSSL cannot get it."""
+        try:
+            identity.context(server=True, alpn=(PROTOCOL,))
+            identity.context(server=False, alpn=_OFFERED)
+        except OSError as error:
+            text = f"the certificate of {self.service} cannot be loaded: {reason_of(error)}"
+            raise StateError(text) from None
+        self.identity = identity
+
+    def end(self) -> None:
+        """Forgets certificate and rules: no call begins, and those that it has taken end."""
+        self.identity = None
+        self.admission.end()
+
+    def target(self, text: str) -> Name:
+        """The service that `db` or `db.london` means. Raises ArgumentError and StateError."""
+        service, datacenter = split_name(text)
+        return Name(service, datacenter or self.known().name.datacenter)
+
+    async def call(self, target: Name, places: Callable[[], Iterable[Address]]) -> Tls:
+        """A connection to an instance that has proved its name and has taken the call.
+
+        Raises RefusedError, UnreachableError and StateError.
+        """
+        loop, why = asyncio.get_running_loop(), "no instance answers"
+        last_try = loop.time() + RETRY_SECONDS
+        with suppress(TimeoutError):
+            async with asyncio.timeout(BEGIN_SECONDS):
+                while True:
+                    try:
+                        return await first_of(places(), partial(self._try, target), Tls.abort)
+                    except RefusedError:
+                        raise
+                    except OSError as error:
+                        why = reason_of(error)
+                    if loop.time() > last_try:
+                        break
+                    await asyncio.sleep(HEAD_START)
+        name = seen_from(self.known().name, target)
+        raise UnreachableError(f"{self.service} cannot call {name}: {why}")
+
+    async def _try(self, target: Name, place: Address) -> Tls:
+        identity = self.known()
+        context = identity.context(server=False, alpn=_OFFERED)
+        tls = await Tls.over(await connected(place), context, target.host)
+        try:
+            check_answerer(tls.wire.getpeercert(), target)
+            setattr(tls.wire, PEER, seen_from(identity.name, target))
+            if tls.wire.selected_alpn_protocol() == PROTOCOL:
+                verdict = await tls.receive(1)
+                if verdict == REFUSED:
+                    reason = await tls.receive(_REASON_BYTES)
+                    raise RefusedError(printable(reason.decode("ascii", "replace")))
+                if verdict != TAKEN:
+                    raise ConnectionError(f"the program behind {place} takes no connection")
+        except BaseException:
+            tls.abort()
+            raise
+        return tls
+
+    @asynccontextmanager
+    async def answer(self, sock: socket.socket) -> AsyncIterator[tuple[Tls, Name]]:
+        """Gives the connection and the caller, if it may call. Then `say` what becomes of it.
+
+        A rule that turns to deny aborts the connection. Raises OSError if there is no call.
+        """
+        identity = self.identity
+        if identity is None:
+            sock.close()
+            raise ConnectionError(f"{self.service} has no certificate now")
+        tls = await self._greet(sock, identity)
+        try:
+            caller = peer_in(tls.wire.getpeercert())
+            if caller is None:
+                self._notices.warn("nameless", f"a caller of {self.service} is no service")
+                raise ConnectionError("the caller is no service")
+            try:
+                self.admission.admit(caller, identity.name)
+            except RefusedError as error:
+                say(tls, REFUSED + str(error).encode("ascii", "replace")[:_REASON_BYTES])
+                await finish(tls)
+                raise
+
+            def end(reason: str) -> None:
+                tls.abort(ConnectionAbortedError(reason))
+
+            setattr(tls.wire, PEER, seen_from(identity.name, caller))
+            with self.admission.watching(caller, identity.name, end):
+                yield tls, caller
+        finally:
+            tls.abort()
+
+    async def _greet(self, sock: socket.socket, identity: Identity) -> Tls:
+        try:
+            async with asyncio.timeout(BEGIN_SECONDS):
+                return await Tls.over(sock, identity.context(server=True, alpn=(PROTOCOL,)))
+        except ssl.SSLError as error:
+            why = reason_of(error)
+            self._notices.warn(why, f"a caller of {self.service} fails in the handshake: {why}")
+            raise
+
+
+def say(tls: Tls, verdict: bytes) -> None:
+    """Tells a caller what becomes of its call, if it expects that."""
+    if tls.wire.selected_alpn_protocol() == PROTOCOL:
+        tls.write(verdict)
+
+
+async def finish(tls: Tls) -> None:
+    """Closes a connection, and waits until all that was written is sent."""
+    tls.close()
+    await asyncio.shield(tls.lost)
+
+
+def check_answerer(certificate: object, target: Name) -> None:
+    """Raises SSLCertVerificationError unless the certificate is that of `target`."""
+    found = peer_in(certificate)
+    if found != target:
+        raise not_verified(f"{found or 'a stranger'} answers in place of {target}")
+
+
+def not_verified(text: str) -> ssl.SSLCertVerificationError:
+    """The error by which libraries know that a peer is not accepted."""
+    error = ssl.SSLCertVerificationError(ssl.SSL_ERROR_SSL, text)
+    error.verify_code, error.verify_message = 0, text
+    return error
+
+
+def reason_of(error: OSError) -> str:
+    """What went wrong, for people."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return error.verify_message
+    if isinstance(error, ssl.SSLError):
+        return (getattr(error, "reason", None) or "TLS failed").lower().replace("_", " ")
+    if isinstance(error, ConnectionRefusedError):
+        return "the connection is refused"
+    return error.strerror or str(error)
+
+
+def split_name(text: str) -> tuple[str, str]:
+    """The service and the datacentre, which may be empty, in lower case. Raises ArgumentError."""
+    parts = text.split(".") if isinstance(text, str) else []
+    if not 1 <= len(parts) <= 2 or any(map(name_problem, parts)):
+        raise ArgumentError(f"{text!r:.100} is no service: write db, or db.london")
+    return parts[0].lower(), "".join(parts[1:]).lower()

@@ -1,0 +1,158 @@
+"""Opens connections, and takes them at ports."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import Callable, Coroutine, Iterable
+from contextlib import suppress
+from typing import Any, TypeVar
+
+from gossip._io.door import MORE_FILES, files_max, not_bound
+from gossip._io.listener import Listener
+from gossip.members import Address
+from gossip.mesh.errors import RefusedError
+from gossip.mesh.notices import Notices, log
+
+T = TypeVar("T")
+
+HEAD_START = 0.25
+"""Seconds that one instance has to answer, before the next is tried as well."""
+
+KEEPALIVE_SECONDS = 60
+"""After this much silence TCP asks whether the peer is still there."""
+
+
+def tune(sock: socket.socket) -> None:
+    """Small writes go out at once, and a peer that has lost power is noticed."""
+    with suppress(OSError):  # the peer has gone already
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        if hasattr(socket, "TCP_KEEPIDLE"):
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_SECONDS)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_SECONDS // 6)
+
+
+def _family(place: Address) -> socket.AddressFamily:
+    return socket.AF_INET6 if ":" in place.host else socket.AF_INET
+
+
+async def connected(place: Address) -> socket.socket:
+    """A socket that is connected to this place. Raises OSError."""
+    sock = socket.socket(_family(place))
+    try:
+        sock.setblocking(False)
+        tune(sock)
+        await asyncio.get_running_loop().sock_connect(sock, tuple(place))
+    except BaseException as error:
+        sock.close()
+        if isinstance(error, ValueError):  # any member can register any text as an address
+            raise OSError(f"{place.host[:100]!a} is no host") from None
+        raise
+    return sock
+
+
+async def first_of(
+    places: Iterable[Address],
+    attempt: Callable[[Address], Coroutine[Any, Any, T]],
+    discard: Callable[[T], object],
+) -> T:
+    """Tries the places in turn, and returns the first result. Later results go to `discard`.
+
+    An attempt begins when the one before it has failed, or has had its head start. A RefusedError
+    ends all attempts. If all fail, this raises the OSError of the last.
+    """
+    waiting = iter(places)
+    running: set[asyncio.Task[T]] = set()
+    error: BaseException = ConnectionError("no instance is passing")
+
+    def drop(task: asyncio.Task[T]) -> None:
+        if not task.cancelled() and task.exception() is None:
+            discard(task.result())
+
+    try:
+        while (place := next(waiting, None)) or running:
+            if place:
+                running.add(asyncio.create_task(attempt(place)))
+            done, _ = await asyncio.wait(
+                running, timeout=HEAD_START if place else None, return_when=asyncio.FIRST_COMPLETED
+            )
+            for task in done:
+                running.remove(task)
+                if (failure := task.exception()) is None:
+                    return task.result()
+                if isinstance(failure, RefusedError) or not isinstance(failure, OSError):
+                    raise failure
+                error = failure
+        raise error
+    finally:
+        for task in running:
+            task.add_done_callback(drop)
+            task.cancel()
+        if running:
+            await asyncio.wait(running)
+
+
+class Ports:
+    """Where one proxy, gateway or `Mesh` listens. Each connection has a task until it ends.
+
+    Connections take at most half of the files that the process may open; further ones are closed.
+    """
+
+    def __init__(self, what: str, files_each: int) -> None:
+        """what: who listens, for the log. files_each: the sockets that one call needs."""
+        self._what, self._files_each = what, files_each
+        self._listeners: list[Listener] = []
+        self._notices = Notices()
+        self.calls: set[asyncio.Task[None]] = set()
+
+    def open(
+        self, place: Address, take: Callable[[socket.socket], Coroutine[Any, Any, None]]
+    ) -> Address:
+        """Listens, and returns where. `take` owns each socket. Raises BindError."""
+        try:
+            sock = socket.create_server(tuple(place), family=_family(place))
+        except OSError as error:
+            raise not_bound(self._what, place, error) from error
+        sock.setblocking(False)
+
+        def accepted(client: socket.socket) -> None:
+            if (len(self.calls) + 1) * self._files_each > files_max() // 2:
+                client.close()
+                self._lack("calls take half of the files that this process may open")
+                return
+            tune(client)
+            self.run(take(client))
+
+        self._listeners.append(Listener(asyncio.get_running_loop(), sock, accepted, self._lack))
+        return Address(*sock.getsockname()[:2])
+
+    def run(self, call: Coroutine[Any, Any, None]) -> None:
+        """Runs one more call until it ends, or until these ports are closed."""
+        task = asyncio.create_task(call)
+        self.calls.add(task)
+        task.add_done_callback(self._ended)
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self.calls.discard(task)
+        if not task.cancelled() and not isinstance(task.exception(), OSError | None):
+            log.error("%s: a call has failed", self._what, exc_info=task.exception())
+
+    def _lack(self, lack: str) -> None:
+        self._notices.warn(lack, f"{self._what} takes no more calls: {lack}; {MORE_FILES}")
+
+    async def close(self, grace: float = 0.0) -> None:
+        """Stops listening, and ends the calls that are still open after `grace` seconds."""
+        while self._listeners:
+            self._listeners.pop().close()
+        try:
+            if self.calls:  # also without grace: a task must begin, or nobody closes its socket
+                await asyncio.wait(self.calls, timeout=grace)
+        finally:
+            await stopped(self.calls)
+
+
+async def stopped(tasks: Iterable[asyncio.Task[Any]]) -> None:
+    """Cancels tasks, and waits for their end."""
+    if cancelled := [task for task in tasks if task.cancel()]:
+        await asyncio.wait(cancelled)

@@ -1,0 +1,1 @@
+"""Calls between services: `Mesh`, the proxy and the gateway of `gossip connect`."""

@@ -1,0 +1,42 @@
+"""Runs each coroutine test on asyncio and on uvloop, as `gossip connect` uses either."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+
+import pytest
+import uvloop
+
+from gossip.mesh import party
+
+from ..coroutines import run
+from ..http.test_elsewhere import patience  # noqa: F401  # of the gateways between agents
+
+LOOPS = {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
+
+
+@pytest.fixture(autouse=True)
+def _room_for_a_busy_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(party, "BEGIN_SECONDS", 30.0)
+    monkeypatch.setattr(party, "RETRY_SECONDS", 30.0)
+
+
+@pytest.fixture
+def no_retry(_room_for_a_busy_machine: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A call fails as soon as each instance has."""
+    monkeypatch.setattr(party, "RETRY_SECONDS", 0.0)
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    if inspect.iscoroutinefunction(metafunc.function):
+        metafunc.fixturenames.append("loop_name")
+        metafunc.parametrize("loop_name", getattr(metafunc.module, "LOOPS", LOOPS))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
+    if not inspect.iscoroutinefunction(pyfuncitem.obj):
+        return None
+    run(pyfuncitem, LOOPS[str(pyfuncitem.callspec.params["loop_name"])])
+    return True

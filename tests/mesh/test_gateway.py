@@ -1,0 +1,170 @@
+"""Gateways pass calls on by the name in their first message, and are of no use to strangers."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+from contextlib import AsyncExitStack, suppress
+from ipaddress import ip_network
+from pathlib import Path
+
+import pytest
+
+import gossip
+from gossip._tls.names import Name
+from gossip.mesh import gateway as module
+from gossip.mesh import proxy as proxies
+from gossip.mesh.agent import Agent as Client
+from gossip.mesh.gateway import Gateway
+from gossip.mesh.sockets import connected
+
+from ..http import test_elsewhere
+from ..io.nodes import own_loopback
+from ..tls.test_transport import first_message
+from .pool import (
+    ANYWHERE,
+    agent,
+    call,
+    exchanged,
+    program,
+    proxy,
+    rule,
+    said,
+    started,
+    until,
+    url_of,
+)
+from .test_proxy import as_instance, logged
+
+
+def gateway(at, *networks: str):
+    return started(Gateway(Client(url_of(at)), None, ANYWHERE, None, [*map(ip_network, networks)]))
+
+
+async def answer_to(at: gossip.Address, data: bytes) -> bytes:
+    """The first bytes of the answer; none if the connection ends."""
+    with suppress(ConnectionResetError):
+        async with call(at) as (reader, writer):
+            writer.write(data)
+            return await reader.read(2)
+    return b""
+
+
+async def test_a_call_crosses_datacentres_whose_rules_count(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(test_elsewhere, "KEYS", [os.urandom(32) for _ in range(3)])
+    async with (
+        test_elsewhere.datacentres(tmp_path) as (one, beside, two),
+        gateway(one) as near,
+        gateway(two) as far,
+        program() as local,
+        proxy(two, "db", local=local),
+        proxy(beside, "web", "db.dc2") as web,
+        call(web.upstreams["db.dc2"]) as streams,
+    ):
+        assert await exchanged(streams) == b"x"
+        assert near.ports.calls
+        assert far.ports.calls
+        assert await said(web.upstreams["db.dc2"], bytes(4 << 20)) == bytes(4 << 20)
+        await rule(two, "deny")
+        with pytest.raises(ConnectionResetError):
+            await streams[0].read()
+        await until(lambda: not near.ports.calls and not far.ports.calls)
+        elsewhere = Name("db", "dc2").host
+        assert await answer_to(near.address, first_message(elsewhere)) == b"\x16\x03"
+        assert await answer_to(near.wan, first_message(elsewhere)) == b""
+
+
+async def test_a_caller_that_cannot_reach_an_instance_goes_by_a_gateway(monkeypatch) -> None:
+    ways = proxies.ways
+    async with program(lambda reader, _: reader.read()) as silent:
+        monkeypatch.setattr(proxies, "ways", lambda _, gateways: ways([silent] * 100, gateways))
+        async with (
+            agent() as a,
+            gateway(a),
+            program() as local,
+            proxy(a, "db", local=local),
+            proxy(a, "web", "db") as web,
+        ):
+            assert await said(web.upstreams["db"]) == b"hi"
+
+
+async def test_only_live_members_and_given_networks_are_called(caplog) -> None:
+    pod = gossip.Address(own_loopback(2), 0)
+    async with (
+        agent() as a,
+        program() as local,
+        proxy(a, "db", local=local, listen=pod),
+        gateway(a) as strict,
+        gateway(a, f"{pod.host}/32") as for_pods,
+    ):
+        assert await answer_to(strict.wan, first_message()) == b""
+        assert logged(caplog, "no instance is at a live member; see --allow-network") == 1
+        assert await answer_to(for_pods.wan, first_message()) == b"\x16\x03"
+
+
+async def test_nothing_more_passes_until_the_answer_begins_as_tls() -> None:
+    heard, first, hello = asyncio.Queue(), asyncio.Event(), first_message()
+
+    async def cache(reader, writer) -> None:
+        data = await reader.readexactly(len(hello))
+        first.set()
+        await more_is_sent.wait()
+        writer.write(b"-ERR unknown command\r\n")
+        with suppress(ConnectionResetError):
+            data += await reader.read()
+        heard.put_nowait(data)
+
+    more_is_sent = asyncio.Event()
+    async with agent() as a, program(cache) as plain, gateway(a) as gate:
+        await as_instance(a, plain)
+        async with call(gate.wan) as (reader, writer):
+            writer.write(hello)
+            await first.wait()
+            writer.write(b"a command\r\n")
+            more_is_sent.set()
+            with suppress(ConnectionResetError):
+                assert await reader.read() == b""
+        assert await heard.get() == hello
+
+
+async def test_a_first_message_that_names_no_service_goes_nowhere(caplog) -> None:
+    hosts = "example.org", "a/b?c.default.dc1.internal.dc1.consul", Name("db", "mars").host
+    async with agent() as a, gateway(a) as gate:
+        for data in (*map(first_message, hosts), b"GET / HTTP/1.0\r\n\r\n"):
+            assert await answer_to(gate.address, data) == b""
+        assert not gate._answers
+    assert logged(caplog, "it names no service") == 1
+    assert logged(caplog, "it does not speak TLS") == 1
+
+
+async def test_a_call_does_not_go_in_circles(caplog) -> None:
+    async with agent() as a, gateway(a) as gate:
+        await as_instance(a, gate.address)
+        assert await answer_to(gate.wan, first_message()) == b""
+    assert logged(caplog, "it has come back to this gateway") == 1
+
+
+async def test_silent_connections_make_room_for_calls(monkeypatch) -> None:
+    monkeypatch.setattr(module, "HELLOS_MAX", 3)
+    monkeypatch.setattr(module, "HELLO_SECONDS", 3600)
+    async with (
+        agent() as a,
+        program() as local,
+        proxy(a, "db", local=local),
+        gateway(a) as gate,
+        AsyncExitStack() as stack,
+    ):
+        silent = [await stack.enter_async_context(call(gate.wan)) for _ in range(3)]
+        assert await answer_to(gate.wan, first_message()) == b"\x16\x03"
+        assert await silent[0][0].read() == b""
+        assert len(gate._silent) == 2
+        monkeypatch.setattr(module, "HELLO_SECONDS", 0.05)
+        assert await answer_to(gate.wan, first_message()[:20]) == b""
+
+
+async def test_connections_ask_after_a_minute_whether_their_peer_is_there() -> None:
+    async with program() as at:
+        with await connected(at) as sock:
+            assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
+            assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 60

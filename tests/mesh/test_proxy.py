@@ -1,0 +1,408 @@
+"""The proxy of `gossip connect`, between programs that know nothing of TLS."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import ssl
+from collections import Counter
+from contextlib import AsyncExitStack, nullcontext, suppress
+
+import pytest
+
+import gossip
+from gossip._tls import signer
+from gossip._tls.names import Name
+from gossip._tls.transport import reset_at_close
+from gossip._tls.users import Owner
+from gossip.mesh import AgentError, machine, places, registration, sockets, supply
+from gossip.mesh.machine import Users, exposed
+from gossip.mesh.places import Instances, Place, in_turn
+
+from ..io.nodes import SERF, own_loopback
+from .pool import agent, call, echo, exchanged, named, program, proxy, rule, said, until
+
+DB = Name("db", "dc1")
+SIGNATURE = b"\r\n\r\n\x00\r\nQUIT\n"
+
+
+def logged(caplog, text: str) -> int:
+    return sum(text in each.getMessage() for each in caplog.records if each.name == "gossip.mesh")
+
+
+def refusal(db, service: str = "web") -> str:
+    return db.party.admission.rules.refusal(Name(service, "dc1"), DB)
+
+
+async def as_instance(at, address: gossip.Address, weight: int = 1) -> None:
+    """Anybody can register any address as that of `db`."""
+    body = {"Name": "db", "ID": str(address.port), "Address": address.host, "Port": address.port}
+    body |= {"Connect": {"Native": True}, "Weights": {"Passing": weight, "Warning": 1}}
+    assert (await at.ask("agent/service/register", body)).status == 200
+
+
+async def test_a_local_port_is_a_service_of_another_machine_and_no_call_stays_behind() -> None:
+    data = os.urandom(8 << 20)
+    async with (
+        agent("a") as a,
+        agent("b", a) as b,
+        program() as local,
+        proxy(b, "db", local=local) as db,
+        proxy(a, "WEB", "DB") as web,
+    ):
+        assert await said(web.upstreams["DB"], data) == data
+        async with call(web.upstreams["DB"]) as streams:
+            assert await exchanged(streams) == b"x"
+            assert len(web.ports.calls) >= 1 <= len(db.ports.calls)
+        await until(lambda: not web.ports.calls and not db.ports.calls)
+
+
+async def test_a_program_that_breaks_off_is_an_error_for_its_caller() -> None:
+    async def crash(reader, writer) -> None:
+        if await reader.read(1):
+            reset_at_close(writer.get_extra_info("socket"))
+
+    async with (
+        agent() as a,
+        program(crash) as local,
+        proxy(a, "db", local=local),
+        proxy(a, "web", "db") as web,
+        call(web.upstreams["db"]) as streams,
+    ):
+        with pytest.raises(ConnectionResetError):
+            await exchanged(streams)
+
+
+async def test_a_caller_that_does_not_read_holds_the_program_back() -> None:
+    full = asyncio.Event()
+
+    async def flood(reader, writer) -> None:
+        if await reader.read(1):
+            for _ in range(4096):  # 256 MB
+                writer.write(bytes(1 << 16))
+                try:
+                    await asyncio.wait_for(writer.drain(), 0.3)
+                except TimeoutError:
+                    full.set()
+                    return
+
+    async with (
+        agent() as a,
+        program(flood) as local,
+        proxy(a, "db", local=local),
+        proxy(a, "web", "db") as web,
+        call(web.upstreams["db"]) as (_, writer),
+    ):
+        writer.write(b"x")
+        await full.wait()
+
+
+async def test_who_has_no_certificate_does_not_reach_the_program(caplog) -> None:
+    heard = []
+
+    async def listen(reader, _) -> None:
+        heard.append(await reader.read(10))
+
+    stranger = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    stranger.check_hostname, stranger.verify_mode = False, ssl.CERT_NONE
+    async with agent() as a, program(listen) as local, proxy(a, "db", local=local) as db:
+        for tls in (None, stranger, stranger):
+            with suppress(OSError):
+                async with call(asyncio.open_connection(*db.address, ssl=tls)) as (reader, writer):
+                    writer.write(b"hello\r\n")
+                    await reader.read()
+    assert not any(heard)
+    assert logged(caplog, "peer did not return a certificate") == 1
+
+
+async def test_deny_ends_open_calls_and_both_sides_log_the_rule_once(caplog, monkeypatch) -> None:
+    monkeypatch.setattr(supply, "REPORT_SECONDS", 3600)
+    async with (
+        agent() as a,
+        program() as local,
+        proxy(a, "db", local=local) as db,
+        proxy(a, "web", "db") as web,
+        proxy(a, "shop", "db") as shop,
+        call(web.upstreams["db"]) as denied,
+        call(shop.upstreams["db"]) as other,
+    ):
+        assert await exchanged(denied) == await exchanged(other) == b"x"
+        await rule(a, "deny")
+        with pytest.raises(ConnectionResetError):
+            await denied[0].read()
+        for _ in range(3):
+            with pytest.raises(ConnectionResetError):
+                await said(web.upstreams["db"])
+        assert logged(caplog, "web may not call db: the rule `deny web to db`") == 2
+        assert db.party.admission.counts[Name("web", "dc1"), False] == 3
+        assert await exchanged(other) == b"x"
+        await rule(a, "allow")
+        await until(lambda: not refusal(db))
+        assert await said(web.upstreams["db"]) == b"hi"
+
+
+@pytest.mark.parametrize("default", ["allow", "deny"])
+async def test_the_proxy_says_when_every_service_may_call(default: str, caplog) -> None:
+    async with (
+        agent(default_intention=default) as a,
+        program() as local,
+        proxy(a, "db", local=local) as db,
+    ):
+        assert bool(refusal(db)) == (default == "deny")
+    assert logged(caplog, "every service may call db") == (default == "allow")
+
+
+async def test_denials_and_calls_outlive_an_agent_that_has_lost_its_rules(caplog) -> None:
+    http = f"{own_loopback()}:8500"
+    async with AsyncExitStack() as stack:
+        async with agent(http=http) as a:
+            await rule(a, "deny", "*")
+            await rule(a, "allow", "web")
+            db = await stack.enter_async_context(
+                proxy(a, "db", local=await stack.enter_async_context(program()))
+            )
+            web = await stack.enter_async_context(proxy(a, "web", "db"))
+            streams = await stack.enter_async_context(call(web.upstreams["db"]))
+        assert await said(web.upstreams["db"]) == b"hi"
+        async with agent(http=http) as a:
+            await until(lambda: logged(caplog, "rules are older than those of db"))
+            assert "deny * to db" in refusal(db, "evil")
+            assert await said(web.upstreams["db"]) == b"hi"
+            assert await exchanged(streams) == b"x"
+            while not (await a.ask("health/connect/db?passing")).json:  # it registers again
+                await asyncio.sleep(0)
+            await rule(a, "allow", "*")
+            await until(lambda: not refusal(db, "evil"))
+
+
+async def test_no_call_fails_while_the_key_is_replaced(monkeypatch) -> None:
+    monkeypatch.setattr(signer, "SPREADING", 1.0)
+    monkeypatch.setattr(signer, "LINGERING", 2.5)
+    async with (
+        agent() as a,
+        program() as local,
+        proxy(a, "db", local=local) as db,
+        proxy(a, "web", "db") as web,
+        call(web.upstreams["db"]) as streams,
+    ):
+        [old], new, root = a.node.keyring.keys, gossip.generate_key(), db.party.identity._roots
+        await a.node.keys.install(new)
+        await a.node.keys.use(new)
+        await a.node.keys.remove(old)
+        while root in db.party.identity._roots + web.party.identity._roots:
+            assert await said(web.upstreams["db"]) == b"hi"
+        assert await said(web.upstreams["db"]) == b"hi"
+        assert await exchanged(streams) == b"x"
+
+
+@pytest.mark.usefixtures("no_retry")
+async def test_a_call_passes_instances_that_are_gone_silent_wrong_or_down(monkeypatch) -> None:
+    monkeypatch.setattr(registration, "BEAT_SECONDS", 3600)
+    heard = []
+
+    async def silent(reader, _) -> None:
+        while data := await reader.read(1 << 16):
+            heard.append(data)
+
+    async with AsyncExitStack() as stack, agent() as a:
+        enter = stack.enter_async_context
+        async with program() as gone:
+            await enter(proxy(a, "db", local=gone, weight=65535))
+        bank = await enter(proxy(a, "bank", local=await enter(program(named(b"bank")))))
+        for address in (gone, await enter(program(silent)), bank.address):
+            await as_instance(a, address, 65535)
+        await enter(proxy(a, "db", local=await enter(program())))
+        web = await enter(proxy(a, "web", "db"))
+        for _ in range(2):
+            assert await said(web.upstreams["db"], b"secret") == b"secret"
+        await until(lambda: heard)
+        await stack.aclose()
+    assert b"secret" not in b"".join(heard)
+
+
+@pytest.mark.usefixtures("no_retry")
+async def test_no_other_service_answers_in_the_place_of_the_one_that_is_called(caplog) -> None:
+    async with agent() as a, program() as local, proxy(a, "bank", local=local) as bank:
+        await as_instance(a, bank.address)
+        async with proxy(a, "web", "db") as web:
+            with pytest.raises(ConnectionResetError):
+                await said(web.upstreams["db"])
+    assert logged(caplog, "web cannot call db: bank.dc1 answers in place of db.dc1") == 1
+
+
+async def test_a_call_waits_for_an_instance_and_the_proxy_reports_its_program() -> None:
+    local = gossip.Address(own_loopback(), 5432)
+    async with agent() as a, proxy(a, "web", "db") as web:
+        async with proxy(a, "db", local=local):
+            [entry] = (await a.ask("health/connect/db")).json
+            assert "takes no connection" in entry["Checks"][-1]["Output"]
+            assert entry["Checks"][-1]["Status"] == "critical"
+            waiting = asyncio.create_task(said(web.upstreams["db"]))
+            async with program(echo, local):
+                assert await waiting == b"hi"
+        assert (await a.ask("health/connect/db")).json == []
+
+
+async def test_calls_are_spread_by_weight() -> None:
+    async with (
+        agent() as a,
+        program(named(b"light")) as light,
+        program(named(b"heavy")) as heavy,
+        proxy(a, "db", local=light),
+        proxy(a, "db", local=heavy, weight=9),
+        proxy(a, "web", "db") as web,
+    ):
+        assert sorted(each.weight for each in web._instances[DB]._passing) == [1, 9]
+        assert all(each.distance < 0.001 for each in web._instances[DB]._passing)
+        seen = set()
+        while seen != {b"light", b"heavy"}:
+            seen.add(await said(web.upstreams["db"], b""))
+
+
+def test_near_instances_come_first_and_far_ones_follow() -> None:
+    light, heavy, far = (gossip.Address("127.0.0.1", port) for port in (1, 2, 3))
+    known = [Place(far, 100, 0.08), Place(light, 1, 0.001), Place(heavy, 3, 0.0)]
+    orders = Counter(tuple(in_turn(known)) for _ in range(2000))
+    assert orders.keys() == {(light, heavy, far), (heavy, light, far)}
+    assert 1350 < orders[heavy, light, far] < 1650
+
+
+def test_an_instance_without_its_agent_is_the_last_resort_for_a_while(monkeypatch) -> None:
+    def entry(port: int, failing: str = "") -> dict:
+        service = {"Address": "", "Port": port, "Weights": {"Passing": 1}}
+        checks = [{"CheckID": failing, "Status": "critical" if failing else "passing"}]
+        return {"Node": {"Address": "127.0.0.1"}, "Service": service, "Checks": checks}
+
+    instances = Instances()
+    instances.take(map(entry, (1, 2, 3, 4)))
+    instances.take([entry(2, "serfHealth"), entry(3, "_service_maintenance:db"), entry(4)])
+    assert [each.port for each in instances] == [4, 1, 2]
+    later = places.monotonic() + places.MEMORY_SECONDS + 1
+    monkeypatch.setattr(places, "monotonic", lambda: later)
+    assert [each.port for each in instances] == [4]
+
+
+@pytest.mark.parametrize("header", [b"PROXY TCP4 10.0.0.1 10.0.0.2 1 2\r\n", SIGNATURE + b"\x21"])
+async def test_a_caller_cannot_introduce_itself_to_the_program(header: bytes, caplog) -> None:
+    async with (
+        agent() as a,
+        program() as local,
+        proxy(a, "db", local=local),
+        proxy(a, "web", "db") as web,
+        call(web.upstreams["db"]) as (reader, writer),
+    ):
+        writer.write(header[:3])  # a part of it passes, as it may begin anything
+        assert await reader.readexactly(3) == header[:3]
+        writer.write(header[3:])
+        with pytest.raises(ConnectionResetError):
+            await reader.read(1)
+        assert await said(web.upstreams["db"], b"PROPFIND" + header) == b"PROPFIND" + header
+    assert logged(caplog, "a call of web.dc1 ends: it begins with a header") == 1
+
+
+async def test_the_proxy_protocol_tells_the_program_who_calls() -> None:
+    async with (
+        agent() as a,
+        program() as local,
+        proxy(a, "db", local=local, proxy_protocol=True) as db,
+        proxy(a, "web", "db") as web,
+    ):
+        heard = await said(web.upstreams["db"])
+    uri = b"spiffe://dc1.consul/ns/default/dc/dc1/svc/web"
+    assert heard[:24] == SIGNATURE + b"\x21\x11\x00" + bytes([15 + len(uri), *[127, 0, 0, 1] * 2])
+    assert heard[26:] == db.address.port.to_bytes(2) + b"\xe0\x00" + bytes([len(uri)]) + uri + b"hi"
+
+
+async def test_the_log_says_when_a_program_does_not_understand_the_proxy_protocol(caplog) -> None:
+    async with (
+        agent() as a,
+        program(lambda reader, _: reader.read(1)) as local,
+        proxy(a, "db", local=local, proxy_protocol=True),
+        proxy(a, "web", "db") as web,
+    ):
+        assert await said(web.upstreams["db"], b"") == b""
+        await until(lambda: logged(caplog, "db closed a call without an answer"))
+
+
+@pytest.mark.parametrize(
+    ("user", "named_ones", "may"),
+    [(0, (), True), (4711, (), False), (4711, ("4711",), True), (None, (), False)],
+)
+async def test_only_some_users_may_use_a_local_port(user, named_ones, may, monkeypatch) -> None:
+    owner = None if user is None else Owner(user, 1)
+    monkeypatch.setattr(machine, "owner_of", lambda *_: owner)
+    async with (
+        agent() as a,
+        program() as local,
+        proxy(a, "db", local=local),
+        proxy(a, "web", "db", users=Users(named_ones)) as web,
+    ):
+        with nullcontext() if may else pytest.raises(ConnectionResetError):
+            assert await said(web.upstreams["db"]) == b"hi"
+
+
+def test_a_caller_that_has_closed_its_socket_is_not_taken_for_root() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        client = socket.create_connection(listener.getsockname())
+        with listener.accept()[0] as accepted:
+            assert Users().refusal(accepted) == ""
+            client.close()
+            assert "unknown" in Users().refusal(accepted)
+            assert Users(["*"]).refusal(accepted) == ""
+    with pytest.raises(gossip.ConfigError, match="no user 'nobody-at-all'"):
+        Users(["nobody-at-all"])
+
+
+async def test_calls_are_taken_at_the_address_of_the_agent(monkeypatch) -> None:
+    monkeypatch.setitem(SERF, "bind", f"{own_loopback(1)}:0")
+    async with agent() as a, program() as local:
+        async with proxy(a, "db", local=local) as db:
+            assert db.address.host == own_loopback(1)
+        monkeypatch.setattr(registration, "is_here", lambda _: False)  # as in a pod
+        async with proxy(a, "db", local=local) as db:
+            assert db.address.host == "127.0.0.1"
+
+
+async def test_a_program_that_listens_beyond_loopback_is_warned_of(caplog) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as guarded, socket.create_server(("", 0)) as open_:
+        assert exposed(gossip.Address(*guarded.getsockname())) is None
+        port = open_.getsockname()[1]
+        async with agent() as a, proxy(a, "db", local=gossip.Address("127.0.0.1", port)):
+            [entry] = (await a.ask("health/connect/db")).json
+    assert entry["Service"]["Meta"] == {"exposed": f"0.0.0.0:{port}"}
+    assert logged(caplog, f"db listens at 0.0.0.0:{port}, where no rule guards it") == 1
+
+
+async def test_calls_take_at_most_half_of_the_open_files(monkeypatch, caplog) -> None:
+    async with (
+        agent() as a,
+        program() as local,
+        proxy(a, "db", local=local),
+        proxy(a, "web", "db") as web,
+        call(web.upstreams["db"]) as streams,
+    ):
+        assert await exchanged(streams) == b"x"
+        monkeypatch.setattr(sockets, "files_max", lambda: 7)
+        assert await said(web.upstreams["db"], b"") == b""
+        assert await exchanged(streams) == b"x"
+    assert logged(caplog, "the proxy of web takes no more calls") == 1
+
+
+async def test_the_agent_hears_who_has_called(monkeypatch) -> None:
+    monkeypatch.setattr(supply, "REPORT_SECONDS", 0.01)
+    async with (
+        agent() as a,
+        program() as local,
+        proxy(a, "db", local=local),
+        proxy(a, "web", "db") as web,
+    ):
+        await said(web.upstreams["db"])
+        await until(lambda: a.context.calls.counts == {("web.dc1", "db", True): 1})
+
+
+async def test_a_pool_without_a_key_says_what_to_give() -> None:
+    async with agent(key=None) as a:
+        with pytest.raises(AgentError, match="--key-file"):
+            async with proxy(a, "web", "db"):
+                pass

@@ -7,18 +7,22 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path, PurePath
+from typing import TYPE_CHECKING
 
 import gossip
 from gossip._io.files import on_disk, replace_file
 from gossip._io.key_sources import find_keys
 from gossip.agent.parts import Context, Part
 from gossip.agent.services import Catalogue
-from gossip.agent.settings import users_in
+from gossip.agent.settings import Own, pairs_in, users_in
 from gossip.catalog.policy import POLICY
 from gossip.catalog.rulebooks import SignedList
 from gossip.desk.calls.calls import Calls
 from gossip.desk.calls.cautions import of_rules
 from gossip.keys import looks_chosen
+
+if TYPE_CHECKING:
+    from gossip.desk.calls.foreign import Files
 
 
 class Authority(Part):
@@ -28,12 +32,14 @@ class Authority(Part):
         super().__init__(context)
         own = context.own
         self._keys = self._service_keys()
+        self._files = _files_of(own)
         self._calls = context.calls = Calls(
             context.catalogue,
             own.datacenter,
             allows=own.default_intention == "allow",
             users=users_in(own.identity) if own.identity else None,
             service_keys=(lambda: self._keys) if self._keys else None,
+            issuer=self._files,
         )
 
     @classmethod
@@ -59,8 +65,10 @@ class Authority(Part):
                 keeping.cancel()
 
     async def apply(self) -> None:
-        """Reads the keys again."""
+        """Reads the keys and the certificates again."""
         self._keys = self._service_keys()
+        if self._files is not None:
+            self._files.read()
         self._calls.certificates.look()
         self._calls.rules_index.look()
 
@@ -92,6 +100,17 @@ class Authority(Part):
                     except OSError as error:
                         calls.warn(f"{file} cannot be written: {error.strerror}")
                 await calls.rules_index.changed(index)
+
+
+def _files_of(own: Own) -> Files | None:
+    """Raises ConfigError."""
+    if own.service_roots_file is None:
+        if own.service_cert_file:
+            raise gossip.ConfigError({"service_cert_file": "needs service_roots_file as well"})
+        return None
+    from gossip.desk.calls.foreign import Files  # which takes long to load
+
+    return Files(own.service_roots_file, pairs_in(own.service_cert_file), own.datacenter)
 
 
 def _write(file: Path, record: bytes) -> None:

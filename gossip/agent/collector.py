@@ -49,6 +49,14 @@ class AgentCollector(Collector):
                 text = f"Answers by {name.upper()}."
                 answers = CounterMetricFamily(f"gossip_{name}_answers", text, labels=["code"])
                 yield _filled(answers, context.servers[name].answers)
+        if context.calls is not None:
+            text = "Calls to the services of this agent, as their proxies report them."
+            labels = ["source", "destination", "result"]
+            calls = CounterMetricFamily("gossip_calls", text, labels=labels)
+            for each, count in [*context.calls.counts.items()]:
+                result = "allowed" if each.allowed else "refused"
+                calls.add_metric([each.source, each.destination, result], count)
+            yield calls
         if context.group is not None:
             status = context.group.status
             leads = status.leader == context.member.name

@@ -239,6 +239,14 @@ class Own:
         "a file with keys that only agents have: they sign certificates of services and rules, "
         "in the place of the pool's key",
     ] = None
+    service_roots_file: Annotated[
+        File, "the roots of another authority for services, in PEM: then only they count"
+    ] = None
+    service_cert_file: Annotated[
+        Files,
+        "a service and a file with its certificate of that authority, those of its issuers and "
+        "its key, as `db=FILE`",
+    ] = ()
     raft: Annotated[
         File,
         "a folder for a Raft engine: the agents that have one agree on the keys of `http`, "
@@ -285,7 +293,7 @@ ALL: Mapping[str, Setting] = {**OF_NODE, **OWN}
 RELOADED = {name for name, each in ALL.items() if each.reloaded}
 """Settings that a running agent reads again; others need a restart."""
 
-OF_SERVICES = ("identity", "http_service_token_file")
+OF_SERVICES = ("identity", "http_service_token_file", "service_cert_file")
 """Settings that are given once for each service."""
 
 LISTS = {"seeds", "wan_join", "cidrs_allowed", "event_handlers", *OF_SERVICES}

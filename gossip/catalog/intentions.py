@@ -94,8 +94,8 @@ class Intentions:
 
     def remove(self, source: str, destination: str) -> None:
         """Removes an intention, if there is one."""
-        if keys := self._spellings(source, destination):
-            self._book.write(dict.fromkeys(keys))
+        keys = _key(source, destination), *self._spellings(source, destination)
+        self._book.write(dict.fromkeys(keys))
 
     def get(self, source: str, destination: str) -> Intention | None:
         """The intention with this source and destination. If several differ only in case, it is one

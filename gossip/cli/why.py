@@ -17,15 +17,23 @@ from gossip.rpc import Client, Why
 
 @click.command("why")
 @click.argument("name")
+@click.argument("called", required=False)
 @options.rpc
 @output
 @click.pass_context
-def command(context: click.Context, rpc: options.Rpc, out: Output, name: str) -> None:
+def command(
+    context: click.Context, rpc: options.Rpc, out: Output, name: str, called: str | None
+) -> None:
     """Print what happened to a member, who said so, and what is probably wrong.
 
     Exit 0 if it is alive, the agent reaches it, and nobody doubted it for an hour; else 1. A real
     `serf agent` keeps no record: there the lines of its log are shown that name the member.
+
+    With two names, as `gossip why web db`, print why one service cannot call the other. Exit 0 if
+    nothing is in the way.
     """
+    if called is not None:
+        context.exit(0 if why_call(rpc, out, name, called) else 1)
 
     async def work(client: Client) -> tuple[Why, str, list[str] | None]:
         if await client.version() is not None:
@@ -51,6 +59,18 @@ def command(context: click.Context, rpc: options.Rpc, out: Output, name: str) ->
             out.line(answer["verdict"])
     if lost or not is_well(why, now):
         context.exit(1)
+
+
+def why_call(rpc: options.Rpc, out: Output, source: str, destination: str) -> bool:
+    """Prints the steps of a call, and returns whether it passes all of them."""
+    answer = ask(rpc, lambda client: client.ask("why-call", source=source, destination=destination))
+    if out.as_json:
+        out.json(answer)
+    else:
+        for step in answer["steps"]:
+            out.line(f"{'ok  ' if step['passes'] else 'FAIL'} {step['text']}")
+        out.line(answer["verdict"])
+    return bool(answer["works"])
 
 
 async def logged(client: Client, name: str) -> list[str]:

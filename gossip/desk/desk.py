@@ -65,3 +65,12 @@ class Desk:
         if self.services is None:
             raise gossip.StateError("this agent has no catalogue: start it without --serve off")
         return self.services
+
+    @property
+    def known_calls(self) -> Calls:
+        """The calls between services. Raises StateError without a catalogue, and until the node has
+        heard from its pool."""
+        if self.calls is None:
+            raise gossip.StateError("this agent has no catalogue: start it without --serve off")
+        self.check_joined()
+        return self.calls

@@ -17,6 +17,7 @@ from gossip._plain import plain
 from gossip.catalog.kv import KEY, KV, agreed_on, decoded
 from gossip.catalog.records import Instance
 from gossip.consensus.kv import Step
+from gossip.desk.calls.answers import explained, overview
 from gossip.desk.desk import Desk
 from gossip.desk.findings import diagnose
 from gossip.desk.paths import examine
@@ -48,6 +49,16 @@ async def services(desk: Desk, name: str = "") -> Any:
     catalog = desk.catalogue.look()
     names = [name] if name else catalog.services()
     return {"services": [_instance(each) for name in names for each in catalog.find(name)]}
+
+
+async def calls(desk: Desk) -> Any:
+    """The rules, who has called the services of this agent, and what is not secure."""
+    return overview(desk.known_calls)
+
+
+async def why_call(desk: Desk, source: str, destination: str) -> Any:
+    """Whether one service can call another, and what is in the way."""
+    return explained(desk.known_calls, source, destination)
 
 
 async def maintain(desk: Desk, id: str = "", enable: bool = True, reason: str = "") -> None:
@@ -103,6 +114,8 @@ READING: Mapping[str, Question] = {
     "doctor": doctor,
     "services": services,
     "kv-get": get,
+    "calls": calls,
+    "why-call": why_call,
 }
 CHANGING: Mapping[str, Question] = {
     "maintain": maintain,

@@ -45,6 +45,7 @@ OF_ROOT = [
     (REGISTER, PROXY | {"Proxy": {"DestinationServiceName": "web"}}),
     (REGISTER, {"Name": "db", "Kind": "mesh-gateway"}),
     (REGISTER, {"Name": "db", "Connect": {"SidecarService": {"Name": "web"}}}),
+    (REGISTER, {"Name": "db", "Check": {"HTTP": "http://127.0.0.1:1/", "Interval": "1h"}}),
     ("agent/check/register", {"Name": "disk", "TTL": "1h"}),
     ("agent/check/register", {"Name": "x", "TTL": "1h", "ServiceID": "web"}),
     ("agent/check/fail/service:web", b""),
@@ -139,15 +140,21 @@ async def test_the_kernel_names_the_user_and_the_agents_own_checks_are_nobody():
 
 
 async def test_the_token_of_a_service_does_nothing_else(tmp_path):
-    full, read, db = (secret(tmp_path, each, each) for each in ("full", "read", "db"))
+    full, read, db, gate = (secret(tmp_path, x, x) for x in ("full", "read", "db", "gate"))
     tokens = {"http_token_file": full, "http_read_token_file": read}
-    own = {"http_service_token_file": [f"db={db}"], "enable_script_checks": True}
+    own = {
+        "http_service_token_file": [f"db={db}", f"mesh-gateway={gate}"],
+        "enable_script_checks": True,
+    }
     script = REGISTER, {"Name": "db", "Check": {"Args": ["true"], "Interval": "1h"}}
     async with agent("a", **tokens, **own) as a:
         await a.ask(REGISTER, {"Name": "web"} | TTL, X_Consul_Token="full")
         others = [*OF_USERS, *OF_ROOT, script, (LEAF + "web",), ("/ui/stream",)]
         assert await refused(a, OF_DB + OF_ALL + others, X_Consul_Token="db") == others
         assert await refused(a, OF_ALL) == OF_ALL
+        passing = [(REGISTER, {"Name": "mesh-gateway", "Kind": "mesh-gateway"}), ("agent/members",)]
+        assert await refused(a, passing + OF_DB[:3], X_Consul_Token="gate") == OF_DB[:3]
+        assert await refused(a, passing, X_Consul_Token="db") == passing
         assert await refused(a, OF_DB, X_Consul_Token="read") == OF_DB
         server = a.context.servers["http"]
         index = (await a.ask(LEAF + "db?token=db")).index

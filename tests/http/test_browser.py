@@ -104,7 +104,7 @@ async def test_a_thousand_members_fit_any_screen_and_the_keyboard_is_enough(plac
         known = gossip.MembersSnapshot((a.services.node.local_member, *members))
         a.page.news.learn(known, 0.0, 0.0)
         await tab.until("document.querySelector('#facts').textContent.includes('1,000')")
-        for view in ("now", "members", "kv"):
+        for view in ("now", "members", "kv", "calls"):
             await tab.run(f"location.hash = '#/{view}'")
             for width in (360, 800, 1280):
                 await tab.size(width, 800)
@@ -142,6 +142,19 @@ async def test_the_card_of_a_member_says_what_gossip_why_says(place: str) -> Non
         assert (
             await tab.run("document.querySelector('#person li bdi').parentNode.tagName") == "SPAN"
         )
+
+
+async def test_rules_callers_and_warnings_are_shown(place: str) -> None:
+    async with server("a") as a:
+        await ask(
+            a.address, "connect/intentions/exact?source=web&destination=db", {"Action": "allow"}
+        )
+        await ask(a.address, "agent/connect/calls/db", [{"Source": "job", "Refused": 2}])
+        async with page(place, a.address, "calls") as tab:
+            await tab.until("document.querySelector('#callers li')")
+            shown = await tab.run("document.querySelector('#calls').innerText")
+    for text in ("allow web to db", "job.dc1 to db: 0 allowed, 2 refused", "add `deny * to db`"):
+        assert text in shown
 
 
 async def test_keys_are_listed_and_read(place: str) -> None:

@@ -15,12 +15,13 @@ from gossip.agent.config.sources import gather
 from gossip.agent.parts import Context
 from gossip.agent.table import BESIDE, apply, made, running
 from gossip.catalog import of_takers
+from gossip.catalog.records import GATEWAY
 from gossip.catalog.records import SERVICE as RECORD
-from gossip.desk.calls import calls
+from gossip.desk.calls import calls, certificates
 from gossip.desk.calls.cautions import cautions
 from gossip.servers.http.wan import roots
 
-from ..catalog.nodes import node
+from ..catalog.nodes import SECONDS_MAX, node
 from .signing import LEAF, NEXT, POOL, REGISTER, ROOTS, SERVICE, agent, secret, until
 from .test_elsewhere import LOOPBACK, Agent, patience  # noqa: F401
 
@@ -33,6 +34,8 @@ WITH_SIDECAR = DB | {"Connect": {"SidecarService": {"Proxy": {"Upstreams": [UPST
 def quick(monkeypatch):
     monkeypatch.setattr(calls, "LOOK", 0.02)
     monkeypatch.setattr(roots, "PAUSE", 0.05)
+    monkeypatch.setattr(roots, "ANSWERING", SECONDS_MAX)
+    monkeypatch.setattr(certificates, "FETCHING", SECONDS_MAX)
 
 
 def root_of(key, datacenter="dc1"):
@@ -108,10 +111,13 @@ async def test_a_sidecar_comes_and_goes_with_its_service_and_survives_a_restart(
         before = (await a.ask("agent/service/db-sidecar-proxy")).json
     assert (before["Kind"], before["Port"]) == ("connect-proxy", 21000)
     assert before["Proxy"] == {
-        "DestinationServiceName": "db", "DestinationServiceID": "db",
-        "LocalServiceAddress": "127.0.0.1", "LocalServicePort": 5432,
+        "DestinationServiceName": "db",
+        "DestinationServiceID": "db",
+        "LocalServiceAddress": "127.0.0.1",
+        "LocalServicePort": 5432,
         "Upstreams": [UPSTREAM | {"DestinationType": "service"}],
-        "MeshGateway": {}, "Expose": {},
+        "MeshGateway": {},
+        "Expose": {},
     }
     async with agent("a", data_dir=tmp_path) as a:
         assert (await a.ask("agent/service/db-sidecar-proxy")).json == before
@@ -199,6 +205,9 @@ async def test_the_roots_of_other_datacentres_stand_in_a_field_of_their_own(tmp_
         told = await until(b, ROOTS, lambda reply: reply.json["RootsElsewhere"])
         assert told.json["RootsElsewhere"] == [root_of(POOL, "london")]
         assert pems(told) == [root_of(SERVICE)]
+        async with agent("d", a, **keyed) as d:  # a proxy must not lose them when it restarts
+            await d.node.state.changed(GATEWAY, since=0)
+            assert (await d.ask(ROOTS)).json["RootsElsewhere"] == told.json["RootsElsewhere"]
         while "a gateway lacks the service key" not in caplog.text:
             await c.ask(ROOTS + "?wait=20ms&index=" + str((await c.ask(ROOTS)).index))
         assert (await c.ask(ROOTS)).json["RootsElsewhere"] == []

@@ -158,6 +158,8 @@ async def test_python_changes_signed_rules_through_an_agent(tmp_path):
                 assert not rules.allows("evil", "db")
                 assert p.state.shared.find("intention/") == []
                 rules.remove("evil", "db")
+                rules.set("job", "db", allowed=True)
+                rules.remove("job", "db")  # perhaps before the list has come back
 
         await asyncio.to_thread(program)
         assert listed(await a.ask(MATCH, X_Consul_Token="full")) == []

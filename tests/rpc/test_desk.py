@@ -109,6 +109,8 @@ async def test_http_and_commands_answer_every_question_alike() -> None:
                 "doctor": {},
                 "services": {"name": "web"},
                 "kv-get": {"key": "app/", "tree": True},
+                "calls": {},
+                "why-call": {"source": "job", "destination": "web"},
             }
             async with Client(str(rpc)) as client:
                 for question, arguments in given.items():

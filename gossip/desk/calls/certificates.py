@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
 from gossip.catalog import Services
@@ -13,6 +14,9 @@ if TYPE_CHECKING:
     from cryptography.x509 import Certificate
 
     from gossip._tls.authority import Leaf
+
+FETCHING = 3.0
+"""Seconds that a client waits for the roots of other datacentres."""
 
 
 class Issuer(Protocol):
@@ -32,6 +36,7 @@ class Certificates:
     Attributes:
         elsewhere: the roots of other datacentres in PEM, by their names in lower case.
         wanted: set when somebody has asked for roots. Until then nobody fetches those of others.
+        fetched: clear while the first fetch of them is still to come.
         roots_index: rises when any root changes.
         leaves_index: rises when certificates must be replaced.
     """
@@ -39,7 +44,8 @@ class Certificates:
     def __init__(self, issuer: Issuer, services: Services) -> None:
         self.issuer, self._services = issuer, services
         self.elsewhere: Mapping[str, Sequence[str]] = {}
-        self.wanted = asyncio.Event()
+        self.wanted, self.fetched = asyncio.Event(), asyncio.Event()
+        self.fetched.set()
         self.roots_index = Index(lambda: (issuer.version, self.elsewhere))
         self.leaves_index = Index(lambda: issuer.edition)
         self._kept: dict[str, Leaf] = {}
@@ -50,6 +56,15 @@ class Certificates:
         self.issuer.look()
         self.roots_index.look()
         self.leaves_index.look()
+
+    async def of_others(self) -> Mapping[str, Sequence[str]]:
+        """The roots of other datacentres. It waits for the first fetch: else a proxy would drop them
+        when its agent restarts."""
+        self.wanted.set()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(FETCHING):
+                await self.fetched.wait()
+        return self.elsewhere
 
     def leaf(self, service: str) -> Leaf:
         """The certificate of a service. Raises ArgumentError and StateError.

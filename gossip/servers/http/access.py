@@ -35,6 +35,7 @@ _READ_BY_SERVICES = _paths(
     "agent/self agent/services agent/connect/ca/roots connect/ca/roots connect/intentions health/"
     " catalog/connect/"
 )
+_READ_BY_GATEWAYS = _paths("agent/members catalog/datacenters")
 
 
 def is_common(method: str, path: str) -> bool:
@@ -61,7 +62,8 @@ def admitted(
     if not own:
         _refuse(tokens.objection(request.method, path, request.headers, request.query))
         return None
-    is_read = request.method in READING and path.startswith(_READ_BY_SERVICES)
+    readable = _READ_BY_SERVICES + (_READ_BY_GATEWAYS if "mesh-gateway" in own else ())
+    is_read = request.method in READING and path.startswith(readable)
     if not is_read and not path.startswith(_OF_ONE_SERVICE):
         _refuse(f"Permission denied: this client is only the service {', '.join(sorted(own))}")
     return own
@@ -83,7 +85,7 @@ def _services_of(user: int | None, users: Mapping[str, int]) -> frozenset[str]:
 
 
 def _user(request: web.BaseRequest) -> int | None:
-    """None for the agent itself: whoever registers an HTTP check chooses what the agent sends."""
+    """None for the agent itself: a service can redirect an HTTP check to any path here."""
     if request.transport is None:
         return None
     ends = [request.transport.get_extra_info(each) for each in ("peername", "sockname")]

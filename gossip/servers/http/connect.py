@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -25,9 +24,9 @@ _CALLS = block({Type.TEXT: "Source Datacenter Rule", Type.NUMBER: "Allowed Refus
 
 @dataclass(frozen=True)
 class _Roots(Waited):
-    """answer: gets the index."""
+    """The roots of this datacentre, and perhaps those of others."""
 
-    answer: Callable[[Pool, int], Any]
+    with_others: bool
 
     def index(self, pool: Pool, request: Request) -> int:
         return pool.calls.certificates.roots_index.look()
@@ -36,7 +35,13 @@ class _Roots(Waited):
         await pool.calls.certificates.roots_index.changed(since)
 
     async def read(self, pool: Pool, request: Request) -> Any:
-        return self.answer(pool, self.index(pool, request))
+        own = _own_roots(pool, self.index(pool, request))
+        if not self.with_others:
+            return own
+        # They stand apart. Consul's clients ignore trust domains, so with them another datacentre
+        # could answer in the place of a service here.
+        others = sorted((await pool.calls.certificates.of_others()).items())
+        return {**own, "RootsElsewhere": [pem for _, pems in others for pem in pems]}
 
 
 class _Leaf(Waited):
@@ -79,16 +84,6 @@ def _check_leaf(pool: Pool, request: Request) -> None:
     request.check_is(name)
     if request.scope is None and users is not None and name.lower() not in users:
         raise Refusal(403, f"no user of this machine is the service {name}: see --identity")
-
-
-def _all_roots(pool: Pool, index: int) -> Any:
-    """Those of other datacentres stand apart. Consul's clients ignore trust domains, so with them
-    another datacentre could answer in the place of a service here."""
-    certificates = pool.calls.certificates
-    own = _own_roots(pool, index)
-    certificates.wanted.set()
-    others = [pem for _, pems in sorted(certificates.elsewhere.items()) for pem in pems]
-    return {**own, "RootsElsewhere": others}
 
 
 def _own_roots(pool: Pool, index: int) -> Any:
@@ -145,10 +140,10 @@ async def _count(pool: Pool, request: Request) -> None:
 
 
 ROUTES: Routes = {
-    "agent/connect/ca/roots": {"GET": _Roots(_all_roots)},
+    "agent/connect/ca/roots": {"GET": _Roots(with_others=True)},
     "agent/connect/ca/leaf/": {"GET": _Leaf()},
     "agent/connect/calls/": {"PUT": _count},
-    "connect/ca/roots": {"GET": _Roots(_own_roots)},
+    "connect/ca/roots": {"GET": _Roots(with_others=False)},
     "connect/ca/configuration": {"GET": _configuration},
     "connect/ca/elsewhere": {"GET": roots.tell},
 }

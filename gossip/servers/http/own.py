@@ -9,7 +9,7 @@ from hashlib import sha256
 from typing import Any
 
 from gossip._text import printable
-from gossip.catalog import TTL, Check, Health, Host, Kind, Script, Service, of_node
+from gossip.catalog import HTTP, TTL, Check, Health, Host, Kind, Script, Service, of_node
 from gossip.catalog.definitions import check, service
 from gossip.catalog.fields import CHECK_UPDATE
 from gossip.catalog.proxies import placed
@@ -50,8 +50,10 @@ def _check_owner(request: Request, one: Service | None) -> None:
 
 
 def _check_kinds(request: Request, kinds: Iterable[Kind]) -> None:
-    if request.scope is not None and any(isinstance(each, Script) for each in kinds):
-        raise Refusal(403, "Permission denied: a check that runs a program needs the full token")
+    """With these a service could act as the agent's user, whom proxies and others may trust."""
+    if request.scope is not None and any(isinstance(each, HTTP | Script) for each in kinds):
+        text = "a service cannot register checks with HTTP or Args: use TTL or TCP, or a file"
+        raise Refusal(403, f"Permission denied: {text}")
 
 
 async def _deregister(pool: Pool, request: Request) -> None:

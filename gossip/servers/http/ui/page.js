@@ -1,5 +1,6 @@
 // The page: which view is open, the filter, the colours, and the connection.
 
+import { hideCalls, showCalls } from "./calls.js"
 import { $, write } from "./dom.js"
 import { hideKV, showKV } from "./kv.js"
 import { follow, pool } from "./live.js"
@@ -8,7 +9,7 @@ import { showMembers } from "./members.js"
 import { showNow } from "./now.js"
 import { tick } from "./times.js"
 
-const VIEWS = ["now", "members", "kv"]
+const VIEWS = ["now", "members", "kv", "calls"]
 const FORMER = { keys: "kv" } // in bookmarks
 
 /** `#/members/web-1` is the view `members` with `web-1` open. */
@@ -39,6 +40,8 @@ function show() {
   }
   if (view === "kv") showKV(filter, open)
   else hideKV()
+  if (view === "calls") showCalls(filter)
+  else hideCalls()
   if (!pool.agent) return
   if (view === "members") showMembers(filter, open)
   if (view === "now") {

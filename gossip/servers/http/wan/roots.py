@@ -45,6 +45,7 @@ async def follow(calls: Calls, elsewhere: Elsewhere) -> None:
     certificates = calls.certificates
     confirmed: dict[str, float] = {}
     spelt = {elsewhere.datacenter.lower(): elsewhere.datacenter}
+    certificates.fetched.clear()
     await certificates.wanted.wait()
     while True:
         told: Roots = {}
@@ -60,6 +61,7 @@ async def follow(calls: Calls, elsewhere: Elsewhere) -> None:
         confirmed |= dict.fromkeys(told, now)
         known = {**certificates.elsewhere, **told}
         certificates.elsewhere = {name: known[name] for name in confirmed}
+        certificates.fetched.set()
         certificates.roots_index.look()
         await asyncio.sleep(PAUSE)
 
@@ -107,7 +109,6 @@ async def tell(pool: Pool, request: Request) -> dict[str, str]:
     """The answer of a gateway to an agent of its pool."""
     if not isinstance(pool.elsewhere, OfGateway):
         raise Refusal(500, NO_PATH)
-    certificates, keys = pool.calls.certificates, pool.calls.service_keys
-    certificates.wanted.set()
-    text, purpose = json.dumps(certificates.elsewhere), f"roots {request.query.get('nonce', '')!a}"
+    text, keys = json.dumps(await pool.calls.certificates.of_others()), pool.calls.service_keys
+    purpose = f"roots {request.query.get('nonce', '')!a}"
     return {"Roots": text, "Seal": seal(text.encode(), keys()[0], purpose).decode() if keys else ""}

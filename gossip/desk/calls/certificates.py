@@ -58,8 +58,8 @@ class Certificates:
         self.leaves_index.look()
 
     async def of_others(self) -> Mapping[str, Sequence[str]]:
-        """The roots of other datacentres. It waits for the first fetch: else a proxy would drop them
-        when its agent restarts."""
+        """The roots of other datacentres. It waits for the first fetch: else a proxy would drop
+        them when its agent restarts."""
         self.wanted.set()
         with suppress(TimeoutError):
             async with asyncio.timeout(FETCHING):

@@ -13,7 +13,7 @@ import gossip
 from gossip._plain import Plain
 from gossip.catalog.policy import POLICY, policy_of
 from gossip.catalog.rulebooks import INTENTION as INTENTION
-from gossip.catalog.rulebooks import SIGNED, Records, Rulebook, unchecked
+from gossip.catalog.rulebooks import SIGNED, LastChange, Records, Rulebook, unchecked
 
 ANY = "*"
 """In place of a name: every service."""
@@ -124,8 +124,10 @@ class Intentions:
 
     def decisive(self, source: str, destination: str) -> Intention | None:
         """The intention that decides whether a service may call another; None: the default."""
-        pairs = (source, destination), (ANY, destination), (source, ANY), (ANY, ANY)
-        return next(filter(None, (self.get(*pair) for pair in pairs)), None)
+        _key(source, destination)
+        known, of, to = self._look(), source.lower(), destination.lower()
+        pairs = (of, to), (ANY, to), (of, ANY), (ANY, ANY)
+        return next((_strictest(known[pair]) for pair in pairs if pair in known), None)
 
     def allows(self, source: str, destination: str) -> bool:
         """Whether a service may call another."""
@@ -141,12 +143,12 @@ class _OfMember:
     ) -> None:
         self._node, self._http, self._token_file = node, http.rstrip("/"), token_file
         self._records = Records(node)
-        self._index = -1
+        self._policy, self._list, self._index = LastChange(POLICY), LastChange(SIGNED), -1
         self._listed: Mapping[str, bytes] | None = None
 
     def read(self) -> Mapping[str, bytes]:
         state = self._node.state
-        index = max(state.index_of(POLICY), state.shared.index_of(SIGNED))
+        index = max(self._policy.among(state), self._list.among(state.shared))
         if index != self._index:
             is_signed = policy_of(self._node).service_key
             self._listed = unchecked(state.shared.get(SIGNED, b"")) if is_signed else None

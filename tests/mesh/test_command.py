@@ -17,11 +17,13 @@ import pytest
 from click.testing import CliRunner
 
 import gossip
+from gossip.agent.config.sources import gather
 from gossip.cli import connect
 from gossip.cli.main import main
 
 from ..io.nodes import own_loopback
 from ..io.test_command_agent import PROGRAM, run
+from ..io.test_pages import blocks
 from .pool import agent, program, proxy, rule, said, url_of
 
 LOOPS = ["asyncio"]
@@ -167,3 +169,16 @@ def test_the_commands_of_the_manual_and_of_the_manifest_can_be_used() -> None:
     for arguments in found + [re.findall(r'[^\s,"]+', each) for each in lists]:
         given = connect.command.make_context("connect", [x for x in arguments if x != "&"]).params
         connect._check(given | {"argv": ()})
+
+
+def test_the_patch_gives_the_agents_the_token_of_the_sidecar() -> None:
+    patch = (ROOT / "examples/kubernetes/agents-for-pods.yml").read_text()
+    own = gather({}, environment=dict(re.findall(r'name: (GOSSIP_\w+), value: "(.*?)"', patch))).own
+    assert list(own.http_service_token_file) == ["web=/etc/gossip/tokens/web.token"]
+    assert (own.http, own.http_plaintext) == ("0.0.0.0:8500", True)
+
+
+def test_the_program_of_the_manual_runs() -> None:
+    environment = {**os.environ, "GOSSIP_BIND": own_loopback()}
+    arguments = sys.executable, "-W", "error", "-c", blocks("docs/connect.md", "python")[0]
+    assert subprocess.check_output(arguments, env=environment, timeout=60) == b"b'hello web'\n"

@@ -3,7 +3,7 @@
 # PYTHON's packages come from, and OpenTofu from conda-forge, unless it or Terraform is there.
 set -eu
 cd "$(dirname "$0")/../../.."
-[ -n "$(ls /usr/lib/postgresql/*/bin/postgres 2> /dev/null)" ] || sh ci/debian.sh postgresql
+sh tests/interop/peers/postgres.sh
 [ -d build/peers/patroni ] || "${PYTHON:-python3}" -m pip install --quiet --target build/peers/patroni \
     'patroni[consul]==4.1.5' psycopg2-binary
 command -v tofu > /dev/null || command -v terraform > /dev/null || [ -d build/peers/tofu ] ||

@@ -18,10 +18,13 @@ CALLERS_MAX = 1024
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """The rules of one moment. default: whether a call is allowed where none fits."""
+    """The rules of one moment.
+
+    default: whether a call is allowed where none fits; None while the rules are unknown.
+    """
 
     listed: tuple[Rule, ...] = ()
-    default: bool = False
+    default: bool | None = None
 
     def refusal(self, caller: Name, own: Name) -> str:
         """Why `caller` may not call `own`; empty if it may."""
@@ -29,7 +32,9 @@ class Rules:
         if self.default if rule is None else rule.allowed:
             return ""
         why = "no rule allows it, and the default is deny"
-        if rule is not None:
+        if self.default is None:
+            why = f"{own.service} does not know the rules now"
+        elif rule is not None:
             why = f"the rule `deny {rule.source} to {rule.destination}`"
         return f"{seen_from(own, caller)} may not call {own.service}: {why}"
 

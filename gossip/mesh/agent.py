@@ -6,11 +6,12 @@ import asyncio
 import json
 import random
 import ssl
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from os import PathLike
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import urlsplit
 
 from gossip._text import decode_text, one_line
@@ -28,11 +29,15 @@ AGAIN_SECONDS = 0.25
 """The pause after a question that failed, on average."""
 
 
-class Answer(NamedTuple):
+@dataclass(frozen=True, slots=True, repr=False)  # it may hold a private key
+class Answer:
     """The JSON of an answer, and its headers by their names in lower case."""
 
     body: Any
     headers: dict[str, str]
+
+
+Take = Callable[[Answer], object]
 
 
 class Agent:
@@ -95,14 +100,20 @@ class Agent:
                 self._notices.warn("start", f"{error}; waiting for it")
             await asyncio.sleep(AGAIN_SECONDS)
 
-    async def follow(self, path: str, take: Callable[[Answer], object], patience: float) -> None:
-        """Gives `take` the answer, and from now on each new one. Raises AgentError."""
-        first = await self.patiently(path, patience)
-        with self._failing():
-            take(first)
-        self.keep(self._follow(path, take, first))
+    async def follow(self, paths: Mapping[str, Take], patience: float) -> None:
+        """Gives the function of each path its answer, and from now on each new one.
 
-    async def _follow(self, path: str, take: Callable[[Answer], object], first: Answer) -> None:
+        Raises AgentError, and then follows none of them.
+        """
+        first = {}
+        for path, take in paths.items():
+            first[path] = await self.patiently(path, patience)
+            with self._failing():
+                take(first[path])
+        for path, take in paths.items():
+            self.keep(self._follow(path, take, first[path]))
+
+    async def _follow(self, path: str, take: Take, first: Answer) -> None:
         waiting = f"{path}{'&' if '?' in path else '?'}wait={WAIT_SECONDS}s&index="
         index = first.headers.get("x-consul-index", "")
         while True:

@@ -69,7 +69,7 @@ class Mesh(Closing):
         """
         self.services = services
         self._party = Party(name)
-        self._datacenter = datacenter
+        self._own = OwnSupply(services, self._party, datacenter)
         self._agent = Agent(http or DEFAULT_URL, token_file, ca_file)
         self._asks_agent = http is not None or token_file is not None
         self._ports = Ports(self.name, files_each=1)
@@ -83,13 +83,12 @@ class Mesh(Closing):
 
     async def __aenter__(self) -> Self:
         """Raises StateError if the pool has no key, and AgentError."""
-        own = OwnSupply(self.services.node, self._party, self._datacenter)
         try:
-            if self._asks_agent or own.needs_agent():
+            if self._asks_agent or self._own.needs_agent():
                 await Supply(self._agent, self._party).start(AGENT_SECONDS)
             else:
-                own.look()
-                self._agent.keep(own.follow(self._agent))
+                self._own.look()
+                self._agent.keep(self._own.follow(self._agent))
         except BaseException:
             await self.close()
             raise
@@ -117,7 +116,7 @@ class Mesh(Closing):
         """Calls a passing instance of a service: a near one, by weight, and another if it fails.
 
         Args:
-            name: `db`, or `db.london` for another datacentre.
+            name: `db`; or `db.london` for another datacentre, which needs `http`.
 
         Raises:
             RefusedError: a rule forbids it. It is a `PermissionError`.
@@ -129,6 +128,10 @@ class Mesh(Closing):
 
     async def _call(self, name: str) -> Tls:
         target = self._party.target(name)
+        is_abroad = target.datacenter != self._party.known().name.datacenter
+        if is_abroad and not self._asks_agent and not self._own.needs_agent():
+            text = f"only agents know the roots of {target.datacenter}: give this Mesh http=URL"
+            raise gossip.StateError(text)
         return self._keep(await self._party.call(target, partial(self._ways, target)))
 
     def _keep(self, tls: Tls) -> Tls:

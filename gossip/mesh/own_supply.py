@@ -10,8 +10,9 @@ import gossip
 from gossip._tls.authority import Leaf, pem_of
 from gossip._tls.identity import Identity
 from gossip._tls.signer import Signer
-from gossip.catalog.intentions import INTENTION, Intentions
-from gossip.catalog.policy import POLICY, policy_of
+from gossip.catalog import Intention, Intentions, Services
+from gossip.catalog.intentions import INTENTION
+from gossip.catalog.policy import POLICY, Policy, policies, policy_of
 from gossip.mesh.admission import Rules
 from gossip.mesh.agent import Agent
 from gossip.mesh.notices import Notices
@@ -26,25 +27,38 @@ LOOK_SECONDS = 0.5
 class OwnSupply:
     """Signs the certificate of one service, and follows the rules."""
 
-    def __init__(self, node: gossip.Node, party: Party, datacenter: str) -> None:
+    def __init__(self, services: Services, party: Party, datacenter: str) -> None:
         """datacenter: empty for that of the agents."""
-        self._node, self._party, self._given = node, party, datacenter
+        self._services, self._node = services, services.node
+        self._party, self._given = party, datacenter
+        self._policy = Policy()
+        self._listed: tuple[int, tuple[Intention, ...]] = -1, ()
         self._signers: dict[str, Signer] = {}
         self._leaf: tuple[object, Leaf] | None = None
         self._roots = ""
         self._notices = Notices()
 
     def needs_agent(self) -> bool:
-        """Whether certificates from the key of the pool count for nothing."""
-        return policy_of(self._node).signed
+        """Whether certificates from the key of the pool count for nothing. That stays so."""
+        # While the only agent restarts, what it has said still counts.
+        if not self._policy.signed and policies(self._node):
+            self._policy = policy_of(self._node)
+        return self._policy.signed
+
+    def _rules(self) -> Rules:
+        if not self._services.ready:  # a node that has not joined would let everybody in
+            return Rules()
+        index = self._node.state.shared.index_of(INTENTION)
+        if index != self._listed[0]:
+            wanted, every = (self._party.service, "*"), Intentions(self._node).all()
+            self._listed = index, tuple(x for x in every if x.destination.lower() in wanted)
+        return Rules(self._listed[1], self._policy.allows)
 
     def look(self) -> None:
-        """Brings the service up to date. Raises StateError if no key can sign."""
-        node, party, policy = self._node, self._party, policy_of(self._node)
-        wanted = party.service, "*"
-        listed = (each for each in Intentions(node).all() if each.destination.lower() in wanted)
-        party.admission.take(Rules(tuple(listed), policy.allows))
-        datacenter = self._given or policy.datacenter or next(iter(self._signers), "dc1")
+        """Brings the service up to date, after `needs_agent`. Raises StateError."""
+        node, party = self._node, self._party
+        party.admission.take(self._rules())
+        datacenter = self._given or self._policy.datacenter or "dc1"
         if datacenter not in self._signers:
             self._signers = {datacenter: Signer(lambda: node.keyring.keys, datacenter, node.name)}
         signer = self._signers[datacenter]

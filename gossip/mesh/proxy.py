@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
+from time import monotonic
 from typing import NamedTuple
 
 from gossip._tls.names import Name
@@ -30,6 +31,9 @@ from gossip.mesh.supply import Supply
 
 PROGRAM_SECONDS = 5.0
 """How long the program may take to accept a connection."""
+
+EXPOSED_SECONDS = 60
+"""How often the proxy looks whether its program listens beyond loopback."""
 
 
 class Upstream(NamedTuple):
@@ -69,6 +73,7 @@ class Proxy:
         self._instances: dict[Name, Instances] = {}
         self._gateways = Instances()
         self._registration: Registration | None = None
+        self._exposed: tuple[object, Address | None] = None, None
         self._notices = Notices()
 
     async def start(self, patience: float) -> None:
@@ -110,7 +115,7 @@ class Proxy:
         def take(answer: Answer) -> None:
             instances.take(answer.body)
 
-        await self._agent.follow(f"{path}?near=_agent", take, patience)
+        await self._agent.follow({f"{path}?near=_agent": take}, patience)
 
     async def _call(self, target: Name) -> Tls:
         try:
@@ -194,7 +199,11 @@ class Proxy:
         except OSError as error:
             wrong = f"{service} takes no connection at {local}: {reason_of(error) or 'timeout'}"
             self._notices.warn("down", wrong)
-        place = exposed(local)
+        # The kernel's table of sockets is dear to read, and changes when the program starts.
+        moment = wrong, monotonic() // EXPOSED_SECONDS
+        if moment != self._exposed[0]:
+            self._exposed = moment, await asyncio.to_thread(exposed, local)
+        place = self._exposed[1]
         if place is None:
             return wrong, {}
         text = f"{service} listens at {place}, where no rule guards it: let it listen on loopback"

@@ -33,10 +33,12 @@ class Supply:
     async def start(self, patience: float) -> None:
         """Returns when the service has all three. Raises AgentError."""
         agent, service = self._agent, self._party.service
-        rules = f"connect/intentions/match?by=destination&name={service}"
-        await agent.follow("agent/connect/ca/roots", self._take_roots, patience)
-        await agent.follow(rules, self._take_rules, patience)
-        await agent.follow(f"agent/connect/ca/leaf/{service}", self._take_leaf, patience)
+        paths = {
+            "agent/connect/ca/roots": self._take_roots,
+            f"connect/intentions/match?by=destination&name={service}": self._take_rules,
+            f"agent/connect/ca/leaf/{service}": self._take_leaf,
+        }
+        await agent.follow(paths, patience)
         agent.keep(self._report())
 
     def _take_roots(self, answer: Answer) -> None:

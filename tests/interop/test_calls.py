@@ -154,7 +154,8 @@ async def test_long_answers_and_websockets_pass():
         await web.TCPSite(runner, pool.hosts[1], 8080).start()
         url = f"http://{await pool.between(f'{pool.hosts[1]}:8080')}"
         for version in (aiohttp.HttpVersion11, aiohttp.HttpVersion10):  # chunks; up to the end
-            async with aiohttp.ClientSession(version=version) as session, session.get(url) as got:
+            session = aiohttp.ClientSession(version=version, headers={"Connection": "close"})
+            async with session, session.get(url) as got:
                 assert await got.content.readline() == b"begun\n"
                 seen.set()
                 digest = hashlib.sha256()

@@ -10,16 +10,19 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from urllib import request
 
 import aiohttp
 import pytest
+import uvicorn
 from aiohttp import web as http
 
 import gossip
 from gossip._tls import signer
 from gossip._tls.names import Name
-from gossip.catalog import Intentions
+from gossip.catalog import Intentions, Services
 from gossip.catalog import blocking as catalogue
+from gossip.catalog.policy import policies
 from gossip.mesh import Mesh, RefusedError, UnreachableError, blocking, caller
 
 from ..catalog.nodes import SECONDS_MAX, services
@@ -105,6 +108,8 @@ async def test_mistakes_are_named() -> None:
     async with meshes("web") as (web,):
         with pytest.raises(UnreachableError, match="web cannot call db: no instance is passing"):
             await web.connect("db")
+        with pytest.raises(gossip.StateError, match="roots of london: give this Mesh http"):
+            await web.connect("db.london")
         for name in ("", "a.b.c", "db.", "*", None):
             with pytest.raises(gossip.ArgumentError, match="is no service"):
                 web.client_context(name)
@@ -158,8 +163,21 @@ async def test_the_strictest_default_of_the_agents_counts() -> None:
         async with agent(default_intention="deny") as a:
             await a.node.join(str(db.services.node.address))
             await until(lambda: refuses(db))
-            with pytest.raises(RefusedError, match="the default is deny"):
-                await web.connect("db")
+        await until(lambda: not policies(db.services.node))
+        await denied(db, "other")  # so it has looked again
+        await until(lambda: db._party.admission.rules.listed)
+        with pytest.raises(RefusedError, match="the default is deny"):
+            await web.connect("db")
+
+
+async def test_a_member_that_has_not_heard_from_its_pool_lets_nobody_in(monkeypatch) -> None:
+    monkeypatch.setattr(Services, "ready", False)
+    async with meshes("web", "db") as (web, db):
+        await db.serve(greet)
+        with pytest.raises(RefusedError, match="db does not know the rules now"):
+            await web.connect("db")
+        monkeypatch.setattr(Services, "ready", True)
+        await until(lambda: not refuses(db))
 
 
 async def test_members_and_proxies_call_each_other_in_the_datacentre_of_the_agents() -> None:
@@ -254,6 +272,36 @@ async def test_aiohttp_serves_and_calls_with_the_contexts() -> None:
         await denied(db)
         with pytest.raises(aiohttp.ClientError):
             await session.get(url, ssl=context)  # by the connection that is open, then a new one
+
+
+async def test_uvicorn_serves_and_urllib_calls_with_the_contexts() -> None:
+    async def app(scope, receive, send) -> None:
+        await send({"type": "http.response.start", "status": 200})
+        await send({"type": "http.response.body", "body": b"hello"})
+
+    def get(context: ssl.SSLContext) -> bytes:
+        opener = request.build_opener(
+            request.ProxyHandler({}), request.HTTPSHandler(context=context)
+        )
+        with opener.open(f"https://127.0.0.1:{port}/", timeout=SECONDS_MAX) as answer:
+            return answer.read()
+
+    async with meshes("web", "db") as (web, db):
+        config = uvicorn.Config(app, port=0, lifespan="off", log_config=None, ws="none")
+        config.load()
+        config.ssl = db.server_context()
+        server = uvicorn.Server(config)
+        serving = asyncio.create_task(server.serve())
+        try:
+            await until(lambda: server.started)
+            port = server.servers[0].sockets[0].getsockname()[1]
+            assert await asyncio.to_thread(get, web.client_context("db")) == b"hello"
+            await denied(db)
+            with pytest.raises(OSError):  # noqa: PT011  # a reset or an end, whichever comes first
+                await asyncio.to_thread(get, web.client_context("db"))
+        finally:
+            server.should_exit = True
+            await serving
 
 
 async def test_a_context_outlives_the_key_that_it_began_with(monkeypatch) -> None:

@@ -1,0 +1,13 @@
+"""The short form of `bench/connect_times.py`: our proxies do all that is measured there."""
+
+import pytest
+
+from bench import connect_times
+
+
+def test_what_is_measured_beside_consuls_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("ROUND_TRIPS", "MEGABYTES", "NEW_CALLS", "IDLE_CALLS"):
+        monkeypatch.setattr(connect_times, name, 8)
+    found = connect_times.measure(None, 1)
+    assert found["MB a second"][0] > 0
+    assert found["new calls a second"][0] > 0

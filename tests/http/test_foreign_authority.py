@@ -16,7 +16,7 @@ from gossip.agent.table import BESIDE, apply, made, running
 from gossip.catalog.policy import policy_of
 
 from ..catalog.nodes import node
-from .signing import LEAF, NEXT, POOL, ROOTS, SERVICE, secret
+from .signing import LEAF, NEXT, POOL, REGISTER, ROOTS, SERVICE, secret
 from .test_elsewhere import LOOPBACK, Agent
 
 OTHER = Authority(SERVICE, "dc1")
@@ -35,7 +35,7 @@ def settings(folder, certificate, private):
 
 
 async def test_only_its_roots_count_and_a_reload_takes_a_renewed_certificate(tmp_path):
-    first, second, expired = issued(), issued(), issued(age=2)
+    first, second, old, expired = issued(), issued(), issued(age=0.9), issued(age=2)
     async with node("a", key=POOL) as member:
         context = Context(member, settings(tmp_path, first.certificate, first.private))
         a, parts = Agent(context), made(BESIDE, context)
@@ -52,6 +52,11 @@ async def test_only_its_roots_count_and_a_reload_takes_a_renewed_certificate(tmp
             settings(tmp_path, second.certificate, second.private)
             await apply(parts, context)
             assert (await renewed).json["CertPEM"] == second.certificate
+            await a.ask(REGISTER, {"Name": "db", "Connect": {"Native": True}})
+            assert "certificate of db" not in (await a.ask("gossip/calls")).text
+            settings(tmp_path, old.certificate, old.private)
+            await apply(parts, context)
+            assert "certificate of db ends at" in (await a.ask("gossip/calls")).text
             settings(tmp_path, expired.certificate, expired.private)
             await apply(parts, context)
             assert "has expired" in (await a.ask(LEAF + "db")).text

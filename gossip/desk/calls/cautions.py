@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
 
 import gossip
 from gossip._text import printable
@@ -16,6 +17,8 @@ NAMES_MAX = 10
 def cautions(calls: Calls) -> Iterator[str]:
     """All of them, a sentence each."""
     yield from of_keys(calls)
+    if calls.policy.foreign:
+        yield from _of_files(calls)
     yield from _of_agents(calls)
     yield from of_rules(calls)
     if calls.allows:
@@ -51,6 +54,18 @@ def of_rules(calls: Calls) -> Iterator[str]:
         )
     if calls.policy.service_key and calls.services.node.state.shared.find(INTENTION):
         yield "the pool has rules that no agent has signed, and they do not count: make them again"
+
+
+def _of_files(calls: Calls) -> Iterator[str]:
+    """Certificates that somebody else must renew, of the services that take calls here."""
+    for name in sorted({each.stands_for for each in calls.services.own.values()} - {""}):
+        try:
+            leaf = calls.certificates.issuer.leaf(name)
+        except gossip.StateError as error:
+            yield printable(str(error))
+            continue
+        if leaf.end - datetime.now(UTC) < (leaf.end - leaf.begin) / 5:
+            yield f"the certificate of {name} ends at {leaf.end:%Y-%m-%d %H:%M} UTC: renew its file"
 
 
 def _of_agents(calls: Calls) -> Iterator[str]:

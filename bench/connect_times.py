@@ -26,7 +26,7 @@ import gossip
 from bench.consul_times import PATIENCE, machine
 from gossip.mesh.machine import open_more_files
 
-HOST = "127.0.0.1"
+HOST, FIRST_PORT = "127.0.0.1", 22000
 GOSSIP = sys.executable, "-P", "-m", "gossip"
 ROUND_TRIPS, MEGABYTES, NEW_CALLS, IDLE_CALLS = 2000, 256, 400, 1000
 CALLERS = 4
@@ -51,7 +51,7 @@ class Talk(asyncio.Protocol):
             self.transport.write(b".")
 
 async def main():
-    server = await asyncio.get_running_loop().create_server(Talk, "127.0.0.1", int(sys.argv[1]))
+    server = await asyncio.get_running_loop().create_server(Talk, sys.argv[3], int(sys.argv[1]))
     await server.serve_forever()
 
 uvloop.run(main())
@@ -67,12 +67,6 @@ def running(*command: object) -> Iterator[int]:
             yield process.pid
         finally:
             process.kill()
-
-
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        bound = [stack.enter_context(socket.create_server((HOST, 0))) for _ in range(count)]
-        return [each.getsockname()[1] for each in bound]
 
 
 class Pair:
@@ -157,7 +151,7 @@ def new_calls(pair: Pair) -> dict[str, float]:
 @contextmanager
 def pairs(consul: Path | None) -> Iterator[list[Pair]]:
     """Ours, and Consul's if it is given."""
-    server, http, ours, theirs, taker = free_ports(5)
+    server, http, ours, theirs, taker = range(FIRST_PORT, FIRST_PORT + 5)
     with ExitStack() as stack:
 
         def start(*command: object) -> int:
@@ -165,12 +159,12 @@ def pairs(consul: Path | None) -> Iterator[list[Pair]]:
 
         key = stack.enter_context(tempfile.NamedTemporaryFile("w", buffering=1))
         print(gossip.encode_key(gossip.generate_key()), file=key)
-        start(sys.executable, "-c", SERVER, server, MEGABYTES)
+        start(sys.executable, "-c", SERVER, server, MEGABYTES, HOST)
         options = f"--bind={HOST}:0", f"--key-file={key.name}", "--serve=off"
         start(*GOSSIP, "agent", f"--http={HOST}:{http}", *options)
         connect = *GOSSIP, "connect", f"--http={HOST}:{http}"
-        db = start(*connect, "db", f"--local={server}")
-        made = [Pair(ours, db, start(*connect, "web", f"--upstream=db:{ours}"))]
+        db = start(*connect, "db", f"--local={HOST}:{server}")
+        made = [Pair(ours, db, start(*connect, "web", f"--upstream=db:{HOST}:{ours}"))]
         if consul is not None:
             proxy = consul, "connect", "proxy", f"-http-addr={HOST}:{http}"
             local = f"-service-addr={HOST}:{server}", f"-listen={HOST}:{taker}"

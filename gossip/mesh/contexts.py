@@ -137,6 +137,9 @@ class _Wire(_Checked, ssl.SSLObject):
 
 
 class _Socket(_Checked, ssl.SSLSocket):
+    do_handshake_on_connect: bool
+    suppress_ragged_eofs: bool
+
     def send(self, data: Any, flags: int = 0) -> int:
         self._check()
         return super().send(data, flags)
@@ -144,7 +147,7 @@ class _Socket(_Checked, ssl.SSLSocket):
     def accept(self) -> tuple[ssl.SSLSocket, Any]:
         """Gives each caller the certificate of its moment, not that of the listening socket."""
         sock, address = socket.socket.accept(self)
-        options = self.do_handshake_on_connect, self.suppress_ragged_eofs  # type: ignore[attr-defined]
+        options = self.do_handshake_on_connect, self.suppress_ragged_eofs
         with sock:  # which is empty once it is wrapped
             return self.maker.wrap_socket(sock, True, *options), address
 

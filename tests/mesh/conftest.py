@@ -8,7 +8,7 @@ import inspect
 import pytest
 import uvloop
 
-from gossip.mesh import party
+from gossip.mesh import gateway, party, registration
 
 from ..coroutines import run
 from ..http.test_elsewhere import patience  # noqa: F401  # of the gateways between agents
@@ -20,6 +20,8 @@ LOOPS = {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
 def _room_for_a_busy_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(party, "BEGIN_SECONDS", 30.0)
     monkeypatch.setattr(party, "RETRY_SECONDS", 30.0)
+    monkeypatch.setattr(gateway, "HELLO_SECONDS", 30.0)
+    monkeypatch.setitem(registration._CHECK, "TTL", "1h")
 
 
 @pytest.fixture

@@ -4,10 +4,13 @@ import pytest
 
 from bench import connect_times
 
+from ..io.nodes import own_loopback
+
 
 def test_what_is_measured_beside_consuls_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("ROUND_TRIPS", "MEGABYTES", "NEW_CALLS", "IDLE_CALLS"):
         monkeypatch.setattr(connect_times, name, 8)
+    monkeypatch.setattr(connect_times, "HOST", own_loopback())
     found = connect_times.measure(None, 1)
     assert found["MB a second"][0] > 0
     assert found["new calls a second"][0] > 0

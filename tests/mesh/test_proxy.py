@@ -207,7 +207,7 @@ async def test_a_call_passes_instances_that_are_gone_silent_wrong_or_down(monkey
 
     async with AsyncExitStack() as stack, agent() as a:
         enter = stack.enter_async_context
-        async with program() as gone:
+        async with program(echo, gossip.Address(own_loopback(), 5432)) as gone:
             await enter(proxy(a, "db", local=gone, weight=65535))
         bank = await enter(proxy(a, "bank", local=await enter(program(named(b"bank")))))
         for address in (gone, await enter(program(silent)), bank.address):

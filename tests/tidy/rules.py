@@ -25,6 +25,7 @@ LIBRARY: Mapping[str, frozenset[str]] = {
     "serf": frozenset({"values", "core", "keyring", "serf"}),
     "sim": frozenset({"values", "core", "keyring", "serf", "sim"}),
     "io": frozenset({"values", "core", "keyring", "serf", "io"}),
+    "tls": frozenset({"values", "keyring", "tls"}),
     "facade": frozenset({"values", "core", "keyring", "serf", "io", "facade"}),
     "virtual": frozenset(
         {"values", "core", "keyring", "serf", "sim", "io", "facade", "consensus", "virtual"}
@@ -39,9 +40,10 @@ GUESTS: Mapping[str, frozenset[str]] = {
     "consensus": frozenset(),
     "catalog": frozenset({"consensus"}),
     "desk": frozenset({"consensus", "catalog"}),
+    "mesh": frozenset({"catalog"}),
     **dict.fromkeys(_SERVERS, frozenset({"consensus", "catalog", "desk"})),
     "agent": frozenset({"contrib", "consensus", "catalog", "desk", *_SERVERS}),
-    "cli": frozenset({"contrib", "consensus", "catalog", "desk", *_SERVERS, "agent"}),
+    "cli": frozenset({"contrib", "consensus", "catalog", "desk", *_SERVERS, "agent", "mesh"}),
 }
 HELPERS = frozenset(
     {
@@ -53,6 +55,7 @@ HELPERS = frozenset(
         "_plain",
         "_settings",
         "_text",
+        "_tls",
         "_version",
     }
 )
@@ -85,6 +88,14 @@ SHOWN = frozenset(
             for name in ("Door", "not_bound", "streams")
         ),
         ("gossip/servers/http/connections.py", "gossip._io.door.Door"),
+        *(
+            ("gossip/mesh/sockets.py", f"gossip._io.{name}")
+            for name in ("door.MORE_FILES", "door.files_max", "door.not_bound", "listener.Listener")
+        ),
+        *(
+            ("gossip/mesh/registration.py", f"gossip._io.addresses.{name}")
+            for name in ("is_here", "is_unspecified", "source_towards")
+        ),
         ("gossip/desk/why.py", "gossip._io.calling.call"),
         ("gossip/desk/why.py", "gossip._io.reporting.misfits.remedy"),
         ("gossip/desk/why.py", "gossip._io.reporting.outside"),
@@ -102,6 +113,9 @@ SHOWN = frozenset(
         ),
         ("gossip/agent/config/templates.py", "gossip._io.addresses.is_reachable"),
         ("gossip/agent/config/templates.py", "gossip._io.addresses.ranked"),
+        ("gossip/agent/calls.py", "gossip._io.files.on_disk"),
+        ("gossip/agent/calls.py", "gossip._io.files.replace_file"),
+        ("gossip/agent/calls.py", "gossip._io.key_sources.find_keys"),
         ("gossip/agent/own.py", "gossip._io.files.replace_file"),
         ("gossip/agent/own.py", "gossip._io.key_sources.find_keys"),
         ("gossip/agent/own.py", "gossip._serf.key_queries.format_keyring"),
@@ -147,6 +161,7 @@ ROOM_OF = {
     **dict.fromkeys(("keyring", "_aead"), "keyring"),
     **dict.fromkeys(("_serf", "consul"), "serf"),
     "sim": "sim",
+    "_tls": "tls",
     "_virtual": "virtual",
     **dict.fromkeys(("_io", "_patience"), "io"),
     **dict.fromkeys(("_api", "memberlist", "node", "blocking", "ring", "_unbuilt"), "facade"),

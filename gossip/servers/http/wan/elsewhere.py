@@ -24,7 +24,7 @@ SHARED = tuple(
     f"/v1/{path}"
     for path in (
         *("catalog/", "health/", "kv/", "session/", "txn", "coordinate/", "connect/intentions"),
-        *("event/fire/", "status/"),
+        *("event/fire/", "status/", "connect/ca/"),
     )
 )
 """What another datacentre may be asked. The rest is about one agent."""
@@ -87,7 +87,7 @@ class Elsewhere(Closing):
         self.node, self.datacenter = node, datacenter
         self._tls: ssl.SSLContext | None = None
         if node.keyring.keys:
-            from gossip.servers.http.wan.trust import Trust  # which takes long to load
+            from gossip._tls.trust import Trust  # which takes long to load
 
             self._tls = Trust(node.keyring, self.purpose, server=False)
         self._sessions: dict[bool, aiohttp.ClientSession] = {}

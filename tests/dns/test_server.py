@@ -8,7 +8,8 @@ import socket
 import pytest
 
 import gossip
-from gossip.servers.dns import Server
+from gossip.servers.dns import Server, wire
+from gossip.servers.dns.answers import answer
 from tests.dns.pool import Instance, Pool
 
 SECONDS_MAX = 30.0
@@ -63,6 +64,39 @@ async def test_what_it_keeps_is_bounded(monkeypatch):
         assert server.answered(question, udp=True) is not None
         assert server.answered(question + bytes(600), udp=True) is not None
         assert len(server._ready) == min(name + 1, 4)
+
+
+async def test_a_change_drops_only_the_answers_that_it_concerns(monkeypatch):
+    made = []
+
+    def counted(question, view):
+        made.append(".".join(question.name[:-1]))
+        return answer(question, view)
+
+    def asked(name, server):
+        question = b"id\0\0\0\1\0\0\0\0\0\0" + wire.name(f"{name}.consul") + b"\0\xff\0\1"
+        return server.answered(question, udp=False)
+
+    def made_again():
+        made.clear()
+        kept = [asked(name, server) for name in names]
+        again = list(made)
+        assert kept == [asked(name, Server(pool, "127.0.0.1:0")) for name in names]
+        return again
+
+    monkeypatch.setattr("gossip.servers.dns.server.answer", counted)
+    pool = Pool({"web": [Instance("a", tags=("v2",))], "db": [Instance("b")]})
+    server = Server(pool, "127.0.0.1:0")
+    names = ["web.service", "v2.web.service", "_web._v2.service", "db.service", "a.node", "b.node"]
+    assert made_again() == names
+    pool.register("db", [Instance("b", "127.0.0.9")])
+    assert made_again() == ["db.service", "b.node"]
+    pool.register("web", [Instance("a", status="critical")])
+    assert made_again() == [*names[:3], "a.node"]
+    pool.register("web", [Instance("a", tags=("v2",))])
+    assert made_again() == [*names[:3], "a.node"]
+    pool.catalog.learn_members(gossip.MemberLeft(gossip.Member("b", gossip.Address("::1", 1))))
+    assert made_again() == ["db.service", "b.node"]
 
 
 async def test_an_idle_connection_ends(monkeypatch):

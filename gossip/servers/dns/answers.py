@@ -19,6 +19,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 from gossip.catalog import Catalog, Health, Instance
+from gossip.catalog.table import ANYTHING, Topic, of_node, of_service
 from gossip.servers.dns import wire
 from gossip.servers.dns.wire import ASKED, Answer, Code, Found, Question, Type
 
@@ -72,6 +73,17 @@ def answer(question: Question, view: View) -> Answer:
     return known._replace(authority=_start(zone, view))
 
 
+def topic_of(question: Question, known: Answer) -> Topic:
+    """The part of the catalogue that must change before an answer does. "There is none" has the
+    index of the whole catalogue in its SOA record."""
+    labels, kind, _ = _parts(question)
+    if not (known.found and labels and question.name[-1:] == (ZONE,)):
+        return ANYTHING
+    if kind == "service":
+        return of_service(_service_in(labels)[0])
+    return of_node(".".join(labels)) if kind == "node" else ANYTHING
+
+
 def datacenter_in(question: Question) -> str:
     """The datacentre that a name gives, in small letters; empty if it gives none."""
     return _parts(question)[2] if question.name[-1:] == (ZONE,) else ""
@@ -104,11 +116,16 @@ def _start(owner: bytes, view: View) -> bytes:
     return wire.record(owner, Type.SOA, wire.soa(_SERVER, _MAIL, view.catalog.index))
 
 
-def _of_service(labels: Sequence[str], kind: int, view: View) -> Answer | None:
+def _service_in(labels: Sequence[str]) -> tuple[str, str]:
+    """The name of a service, and the tag that is asked for."""
     *tags, name = labels
     if len(labels) == 2 and name[:1] == tags[0][:1] == "_":  # as RFC 2782 has it
         name, tags = tags[0][1:], [name[1:]] if name != "_tcp" else []
-    tag = ".".join(tags)
+    return name, ".".join(tags)
+
+
+def _of_service(labels: Sequence[str], kind: int, view: View) -> Answer | None:
+    name, tag = _service_in(labels)
     instances = [
         each
         for each in view.catalog.find(name)

@@ -14,15 +14,16 @@ from gossip._closing import Closing
 from gossip._guard import place_to_serve
 from gossip._io.door import Door, not_bound, streams
 from gossip.catalog import Catalog, Services
+from gossip.catalog.table import Topic
 from gossip.servers.dns import wire
-from gossip.servers.dns.answers import View, answer, datacenter_in
+from gossip.servers.dns.answers import View, answer, datacenter_in, topic_of
 from gossip.servers.dns.wire import Answer, Code, Question
 
 DEFAULT_PORT = 8600
 DEFAULT_ADDRESS = f"127.0.0.1:{DEFAULT_PORT}"
 
 READY_MAX = 512
-"""Questions whose answers are kept until the catalogue changes. A large service has large ones."""
+"""Questions whose answers are kept until they change. A large service has large ones."""
 
 READY_BYTES = 512
 """Longer questions are not kept."""
@@ -83,9 +84,8 @@ class Server(Closing):
         self._datacenter = datacenter
         self._is_ready = ready
         self._elsewhere = elsewhere
-        self._ready: dict[bytes, tuple[Question, Answer]] = {}
+        self._ready: dict[bytes, tuple[Question, Answer, Topic, int]] = {}
         self._view: View | None = None
-        self._index = 0
         self._sample = random.Random().sample
         self._socket: socket.socket | None = None
         self._door = Door("DNS by TCP", CONNECTIONS_MAX)
@@ -104,26 +104,27 @@ class Server(Closing):
         """The answer to a packet; None for what is no question."""
         view = self._look()
         known = self._ready.get(packet[2:])
-        if known is None:
+        if known is None or known[3] != view.catalog.index_of(known[2]):
             question = wire.read(packet)
             if question is None:
                 return None
-            known = question, answer(question, view)
+            found = answer(question, view)
+            topic = topic_of(question, found)
+            known = question, found, topic, view.catalog.index_of(topic)
             if len(packet) <= READY_BYTES:
                 self._ready[packet[2:]] = known
             if len(self._ready) > READY_MAX:
                 del self._ready[next(iter(self._ready))]
-        return wire.pack(packet[:2], *known, self._sample, udp=udp)
+        return wire.pack(packet[:2], known[0], known[1], self._sample, udp=udp)
 
     def _look(self) -> View:
-        """The present state of the catalogue. When it has changed, the kept answers are dropped."""
+        """The present state of the catalogue."""
         try:
             catalog, ready = self._services.look(), self._is_ready()
         except gossip.StateError:  # the node has closed, and this server will be
-            return View(Catalog(), ready=False)
-        if self._view is None or catalog.index != self._index or ready != self._view.ready:
+            catalog, ready = Catalog(), False
+        if self._view is None or catalog is not self._view.catalog or ready != self._view.ready:
             self._view = View(catalog, ready, self._datacenter, self._bind.host)
-            self._index = catalog.index
             self._ready.clear()
         return self._view
 

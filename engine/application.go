@@ -73,7 +73,11 @@ func (a *application) answer(ctx context.Context, op string, body json.RawMessag
 		if err := json.Unmarshal(body, &b); err != nil {
 			return nil, err
 		}
-		return a.start(b)
+		answer, err := guarded(b.Directory, func() (any, error) { return a.start(b) })
+		if err != nil && noRoom(err) {
+			return nil, faultf("full", "%s", err)
+		}
+		return answer, err
 	}
 	s, err := a.running()
 	if err != nil {
@@ -195,6 +199,9 @@ func (a *application) start(b beginning) (any, error) {
 	folder, err := openFolder(b.Directory)
 	if err != nil {
 		return nil, faultf("folder", "%s", err)
+	}
+	if folder.emptied {
+		log.Warn("raft.db was empty, so this is a new member of its group", "folder", b.Directory)
 	}
 	who, err := folder.identity()
 	if err != nil {

@@ -8,6 +8,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime/debug"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,25 +24,64 @@ import (
 const lockWait = 5 * time.Second // for an engine that is about to end
 
 type folder struct {
-	path  string
-	store *raftboltdb.BoltStore
+	path    string
+	store   *raftboltdb.BoltStore
+	emptied bool // its file was there, but had no bytes
 }
 
 func openFolder(path string) (*folder, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("folder %s cannot be made: %w", path, err)
 	}
+	file := filepath.Join(path, "raft.db")
+	before, err := os.Stat(file)
+	emptied := err == nil && before.Size() == 0
+	fresh := emptied || errors.Is(err, os.ErrNotExist)
 	store, err := raftboltdb.New(raftboltdb.Options{
-		Path:        filepath.Join(path, "raft.db"),
+		Path:        file,
 		BoltOptions: &bbolt.Options{Timeout: lockWait},
 	})
 	if errors.Is(err, bbolt.ErrTimeout) {
 		return nil, fmt.Errorf("folder %s is used by another engine: give each its own", path)
 	}
+	if errors.Is(err, bbolt.ErrInvalid) || errors.Is(err, bbolt.ErrChecksum) {
+		return nil, damaged(path)
+	}
 	if err != nil {
+		if fresh && noRoom(err) {
+			os.Remove(file) // the next start would take half a file for a damaged one
+		}
 		return nil, fmt.Errorf("folder %s cannot be used: %w", path, err)
 	}
-	return &folder{path, store}, nil
+	return &folder{path, store, emptied}, nil
+}
+
+func damaged(path string) error {
+	return fmt.Errorf("folder %s is damaged: move it away, and the group fills a new one", path)
+}
+
+// noRoom reads the text, because bbolt and Raft do not wrap the errors of the system.
+func noRoom(err error) bool {
+	for _, full := range []error{syscall.ENOSPC, syscall.EDQUOT, syscall.EFBIG} {
+		if strings.Contains(err.Error(), full.Error()) {
+			return true
+		}
+	}
+	return false
+}
+
+// guarded runs the first work with a folder, and turns a panic into an error. bbolt panics at a
+// damaged page, or reads beyond the end of its file; Raft panics when it cannot write its term.
+func guarded[T any](path string, work func() (T, error)) (result T, err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if cause := recover(); cause != nil {
+			if err = fmt.Errorf("folder %s cannot be written: %v", path, cause); !noRoom(err) {
+				err = damaged(path)
+			}
+		}
+	}()
+	return work()
 }
 
 // What is kept of this server itself. Every change is on the disk before anybody hears of it.

@@ -20,7 +20,9 @@ func main() {
 		return
 	}
 	if len(os.Args) == 3 && (os.Args[1] == "look" || os.Args[1] == "recover") {
-		found, err := look(os.Args[2], os.Args[1] == "recover")
+		found, err := guarded(os.Args[2], func() (remains, error) {
+			return look(os.Args[2], os.Args[1] == "recover")
+		})
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)

@@ -64,6 +64,11 @@ def replace_file(path: Path, data: bytes, mode: int, suffix: str) -> None:
         os.close(folder)
 
 
+def is_empty(path: Path) -> bool:
+    """Whether a file is there but has no bytes, as after a crash or a wrong `>` in a shell."""
+    return os.path.isfile(path) and not os.path.getsize(path)
+
+
 def warn_if_public(path: Path, what: str) -> None:
     """Tells the operator that other users of the machine can read a secret."""
     if path.stat().st_mode & stat.S_IROTH:

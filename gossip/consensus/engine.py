@@ -43,6 +43,10 @@ def find() -> str:
     return path
 
 
+class _NoRoom(EngineError):
+    """The disk of the engine's folder is full."""
+
+
 class Engine:
     """Runs one engine at a time.
 
@@ -68,13 +72,17 @@ class Engine:
         self._process: asyncio.subprocess.Process | None = None
         self._words: asyncio.Task[bytes] | None = None
         self._ready = asyncio.Event()
-        self._closed = False
+        self._closed = self._full = False
         self._watching: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Raises EngineError when the folder cannot be used, BindError when the port cannot."""
+        """Raises EngineError when the folder cannot be used, BindError when the port cannot. On a
+        full disk it returns, and the engine starts when there is room."""
         try:
             await self._launch()
+        except _NoRoom as error:
+            self._wait_for_room(error)
+            await self._stop()
         except BaseException:
             await self._stop()
             raise
@@ -102,12 +110,19 @@ class Engine:
         try:
             answer = await self._line.ask("start", self._beginning())
         except Fault as fault:
-            kind = BindError if fault.code == "bind" else EngineError
+            kind = {"bind": BindError, "full": _NoRoom}.get(fault.code, EngineError)
             raise kind(f"the engine of {self._name}: {fault}") from None
         except LineEnded:
             raise EngineError(f"the engine of {self._name} died: {await self._why()}") from None
+        self._full = False
         await self._begun(answer)
         self._ready.set()
+
+    def _wait_for_room(self, error: _NoRoom) -> None:
+        """Says it once: the log may be on the same disk."""
+        if not self._full:
+            _log.error("%s; it starts when there is room", error)
+        self._full = True
 
     async def _why(self) -> str:
         assert self._process is not None
@@ -125,12 +140,9 @@ class Engine:
     async def _watch(self) -> None:
         loop, pause = asyncio.get_running_loop(), FIRST_PAUSE
         while True:
-            began, line = loop.time(), self._line
-            assert line is not None
-            await line.ended
-            self._ready.clear()
-            self._lost()
-            _log.error("%s: the engine died: %s", self._name, await self._why())
+            began = loop.time()
+            if not self._full:
+                await self._death()
             if loop.time() - began > STEADY_AFTER:
                 pause = FIRST_PAUSE
             while not self._ready.is_set():
@@ -138,9 +150,20 @@ class Engine:
                 pause = min(2 * pause, LAST_PAUSE)
                 try:
                     await self._launch()
+                except _NoRoom as error:
+                    self._wait_for_room(error)
+                    await self._stop()
                 except (EngineError, LineEnded, OSError) as error:
                     _log.error("%s: starts the engine again in %g s: %s", self._name, pause, error)
                     await self._stop()
+
+    async def _death(self) -> None:
+        """Waits until the engine has died."""
+        assert self._line is not None
+        await self._line.ended
+        self._ready.clear()
+        self._lost()
+        _log.error("%s: the engine died: %s", self._name, await self._why())
 
     async def ask(self, op: str, body: object) -> Any:
         """Waits for an engine, asks it, and asks the next one when it dies meanwhile.

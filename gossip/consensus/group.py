@@ -152,6 +152,8 @@ class Group(Closing):
     async def start(self) -> Self:
         """Starts the engine, without waiting for the others. `async with` does this for you.
 
+        On a full disk it logs an error, and starts the engine when there is room.
+
         Raises:
             EngineError: the folder cannot be used.
             BindError: the port cannot be used.
@@ -160,9 +162,6 @@ class Group(Closing):
             raise StateError("a group can be started once; make another one")
         self._began = True
         await self._engine.start()
-        self._background(self._follow_pool())
-        self._background(self._follow_keys())
-        self._background(self.presence.keep())
         return self
 
     async def close(self) -> None:
@@ -213,6 +212,10 @@ class Group(Closing):
         }
 
     async def _begun(self, answer: dict[str, Any]) -> None:
+        if not self._id:  # these need the id of an engine
+            self._background(self._follow_pool())
+            self._background(self._follow_keys())
+            self._background(self.presence.keep())
         self._id, self._port = answer["id"], answer["port"]
         self.presence.id = f"agent-{self._id}"
         self._background(self._say())

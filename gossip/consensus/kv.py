@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, TypeAlias
 
-from gossip.consensus.errors import StepsRefused
+from gossip.consensus.errors import EngineError, StepsRefused
 from gossip.consensus.requests import Requests, SessionEnded
 from gossip.consensus.session import Presence
 
@@ -145,6 +145,8 @@ class KV:
         bound: bool = True,
     ) -> str:  # fmt: skip
         """Opens a session; see `OpenSession`."""
+        if bound and not self._presence.id:
+            raise EngineError("the engine of this agent does not run yet: see its log")
         session = str(uuid.uuid4())
         parent = self._presence.id if bound else ""
         of = {"name": name, "parent": parent, "delay": round(delay * 1000), "delete": delete}

@@ -219,6 +219,19 @@ async def test_a_damaged_file_is_put_aside_and_written_again(
         assert dict(a.state.shared) == {"k": b"1"}
 
 
+async def test_files_that_were_emptied_are_named(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    files = {"state_path": tmp_path / "shared.db", "snapshot_path": tmp_path / "snapshot"}
+    for _ in range(2):
+        async with serf_node("a", state=True, **files):
+            assert "is empty" not in caplog.text
+    for path in files.values():
+        path.write_bytes(b"")
+    async with serf_node("a", state=True, **files):
+        assert [caplog.text.count(f"{path} is empty") for path in files.values()] == [1, 1]
+
+
 async def test_a_file_that_is_damaged_while_the_node_runs_is_written_again(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from gossip._checks import is_misplaced
 from gossip._io import bounds
-from gossip._io.files import SnapshotFile, on_disk
+from gossip._io.files import SnapshotFile, is_empty, on_disk
 from gossip._io.reporting.reporter import Reporter
 from gossip._serf.bounds import SNAPSHOT_BYTES
 from gossip._serf.snapshot import FLUSH_SECONDS, Replayed, Snapshot, Write, replay
@@ -55,6 +55,8 @@ class Recorder:
 
     def _read(self) -> tuple[Replayed, Snapshot]:
         path, rejoin = self._file.path, self._rejoin_after_leave
+        if is_empty(path):
+            _log.warning("%s: the snapshot %s is empty: it knows only its seeds", self._node, path)
         try:
             data = self._file.read(SNAPSHOT_BYTES)
         except OSError as error:

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING
 from gossip._checks import is_misplaced
 from gossip._io import bounds
 from gossip._io.closing import close_all
-from gossip._io.files import on_disk
+from gossip._io.files import is_empty, on_disk
 from gossip.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -223,6 +223,9 @@ class StateFile:
         """Hands the core what the file has. Raises ConfigError if the path is that of no such
         file."""
         path, now = self._database.path, int(time.time())
+        if await on_disk(self._host.loop, partial(is_empty, path)):
+            text = "%s: %s is empty: this node has only the shared records that others send it"
+            _log.warning(text, self._host.name, path)
         try:
             found = await on_disk(self._host.loop, partial(self._database.read, now))
         except (sqlite3.Error, OSError) as error:

@@ -20,10 +20,11 @@ class Agent(Process):
         self.options = [f"--{name}={value}" for name, value in places.items()]
         self.options += [f"--name={name}", f"--data-dir={self.folder / 'data'}", *options]
 
-    async def start(self):
+    async def start(self, *before):
+        """before: what its command begins with."""
         self.log.clear()
         self._silent = False
-        await self.begin([*GOSSIP, "agent", *self.options], self.started)
+        await self.begin([*before, *GOSSIP, "agent", *self.options], self.started)
 
     async def started(self):
         await self.until(

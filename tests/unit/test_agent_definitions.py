@@ -181,6 +181,16 @@ def test_a_node_has_room_for_so_many(tmp_path: Path) -> None:
     assert f"db is ignored: a node has at most {RECORDS_MAX}" in found.left_out[0]
 
 
+def test_a_node_has_room_for_so_many_bytes(tmp_path: Path) -> None:
+    def file(name: str) -> str:
+        services = [{"name": f"{name}{at}", "tags": ["x" * 200] * 20} for at in range(220)]
+        return json.dumps({"services": services})
+
+    found = settings(tmp_path, **{f"{name}_json": file(name) for name in "abcde"})
+    assert 1000 < len(found.defined.services) <= 1024
+    assert "have at most 4194304 bytes together" in found.left_out[0]
+
+
 def test_whatever_a_file_holds_it_is_read_or_refused(tmp_path: Path) -> None:
     drawn = random.Random(5)
     path = tmp_path / "a.hcl"

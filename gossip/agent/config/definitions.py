@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 import gossip
 from gossip._text import printable
@@ -14,6 +14,7 @@ from gossip.agent.config.findings import Findings
 from gossip.catalog import Service
 from gossip.catalog import definitions as consul
 from gossip.catalog.blocks import Dialect, Grade
+from gossip.catalog.kinds import Kind
 from gossip.catalog.records import CHECK, SERVICE, checked_service
 from gossip.catalog.services import RECORD_BYTES_MAX, check_ids
 
@@ -25,10 +26,12 @@ KEYS: Mapping[str, str] = {
 }
 """Keys of files, and what they define one or several of."""
 
-RECORDS_MAX = 8192
-"""Services and checks of a node, as gossip/core/base/limits.pxi has it."""
+RECORDS_MAX, BYTES_MAX = 8192, 1 << 22
+"""Services and checks of a node, and their bytes, as gossip/core/base/limits.pxi has it."""
 
 T = TypeVar("T")
+Sized: TypeAlias = tuple[str, int]
+"""The key of a record, and the bytes of its value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +98,7 @@ def defined(written: Iterable[Written], scripts: bool, found: Findings) -> Defin
     services: dict[str, dict[str, Any]] = {}
     checks: dict[str, dict[str, Any]] = {}
     broken: set[str] = set()
-    records: set[str] = set()
+    room = _Room()
     for each in written:
         is_service = each.what == "service"
         read = consul.service if is_service else consul.check
@@ -107,10 +110,10 @@ def defined(written: Iterable[Written], scripts: bool, found: Findings) -> Defin
             if given is None:
                 raise gossip.ArgumentError("; ".join(texts))
             if is_service:
-                _add(records, _records_of(given))
+                room.take(_records_of(given))
                 services[given["id"]] = given
             else:
-                _add(records, [CHECK + given["check"].id])
+                room.take([_record_of(given["check"].id, given["check"])])
                 checks[given["check"].id] = given
         except gossip.ArgumentError as error:
             broken.add(each.id)
@@ -120,22 +123,43 @@ def defined(written: Iterable[Written], scripts: bool, found: Findings) -> Defin
     return Defined(services, checks, broken)
 
 
-def _records_of(given: Mapping[str, Any]) -> list[str]:
-    """The keys of the records of a service. Raises ArgumentError if it is too long for one."""
+def _records_of(given: Mapping[str, Any]) -> list[Sized]:
+    """The records of a service. Raises ArgumentError if it is too long for one."""
     ids = check_ids(given["id"], given["check"])
     fields = {name: value for name, value in given.items() if name != "check"}
     service = Service(**{**fields, "tags": tuple(given["tags"])}, check_ids=tuple(ids))
-    if len(checked_service(service)) > RECORD_BYTES_MAX:
+    size = len(checked_service(service))
+    if size > RECORD_BYTES_MAX:
         raise gossip.ArgumentError(f"a service has at most {RECORD_BYTES_MAX} bytes")
-    return [SERVICE + given["id"], *(CHECK + id for id in ids)]
+    return [(SERVICE + given["id"], size), *map(_record_of, ids, given["check"])]
 
 
-def _add(records: set[str], more: list[str]) -> None:
-    """Raises ArgumentError if a node cannot have them beside the others."""
-    twice = next((key for key, count in Counter(more).items() if count > 1 or key in records), "")
-    if twice:
-        text = f"there are two with the id {twice.partition('/')[2]!r}: give each one of its own"
-        raise gossip.ArgumentError(text)
-    if len(records) + len(more) > RECORDS_MAX:
-        raise gossip.ArgumentError(f"a node has at most {RECORDS_MAX} services and checks")
-    records.update(more)
+def _record_of(id: str, check: Kind) -> Sized:
+    """A check has at least these bytes; nobody knows its output yet."""
+    return CHECK + id, len(check.name) + len(check.notes)
+
+
+class _Room:
+    """The records that a node would have."""
+
+    def __init__(self) -> None:
+        self._keys: set[str] = set()
+        self._bytes = 0
+
+    def take(self, records: list[Sized]) -> None:
+        """Raises ArgumentError if a node cannot have them beside the others."""
+        keys = Counter(key for key, _ in records)
+        twice = next((key for key, count in keys.items() if count > 1 or key in self._keys), "")
+        if twice:
+            id = twice.partition("/")[2]
+            raise gossip.ArgumentError(
+                f"there are two with the id {id!r}: give each one of its own"
+            )
+        if len(self._keys) + len(keys) > RECORDS_MAX:
+            raise gossip.ArgumentError(f"a node has at most {RECORDS_MAX} services and checks")
+        size = self._bytes + sum(len(key) + size for key, size in records)
+        if size > BYTES_MAX:
+            text = f"the services and checks of a node have at most {BYTES_MAX} bytes together"
+            raise gossip.ArgumentError(text)
+        self._keys.update(keys)
+        self._bytes = size

@@ -29,11 +29,12 @@ metadata:
   name: gossip
 data:
   # What virtual machines find: the port that a Service of the type NodePort has on each node.
+  # Its check begins as passing: else each new pod would take the service away for a moment.
   services.json: |
     {"service": {
       "name": "web",
       "port": 30080,
-      "check": {"tcp": "web.default.svc.cluster.local:80", "interval": "10s"}
+      "check": {"tcp": "web.default.svc.cluster.local:80", "interval": "10s", "status": "passing"}
     }}
 ---
 apiVersion: v1
@@ -70,6 +71,7 @@ spec:
       containers:
         - name: agent
           image: gossip:latest        # the Dockerfile beside this file makes it
+          imagePullPolicy: IfNotPresent       # also for an image that was loaded into the nodes
           command: [gossip, agent, --json, --rpc-addr, "127.0.0.1:7373", --config-dir, /etc/gossip/services]
           env:
             - {name: GOSSIP_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
@@ -78,10 +80,18 @@ spec:
             - {name: GOSSIP_KEY_FILE, value: /etc/gossip/key/gossip.key}
             - {name: GOSSIP_HTTP, value: "127.0.0.1:8500"}
             - {name: GOSSIP_DNS, value: "127.0.0.1:8600"}
-          readinessProbe:
+            # In a rollout the agent does not leave, and others keep its services for the next pod.
+            - {name: GOSSIP_LEAVE_ON_TERMINATE, value: "false"}
+            - {name: GOSSIP_AGENT_GRACE, value: "30"}
+          readinessProbe:             # it has heard from its pool
             exec: {command: [gossip, info]}
-            periodSeconds: 30
+            periodSeconds: 10
             timeoutSeconds: 10
+          livenessProbe:              # its event loop answers; a restart would not find the pool
+            httpGet: {host: 127.0.0.1, port: 8500, path: /ui}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

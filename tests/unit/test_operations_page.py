@@ -49,3 +49,14 @@ def test_the_services_of_the_kubernetes_page_are_defined(tmp_path: Path) -> None
         (tmp_path / f"{name}.json").write_text(text)
     found = gather({}, folders=[str(tmp_path)], environment={}).defined.services
     assert {each["name"]: each["port"] for each in found.values()} == {"db": 5432, "web": 30080}
+
+
+def test_the_settings_of_the_manifest_keep_services_through_a_rollout(tmp_path: Path) -> None:
+    (services,) = re.findall(r"^  services\.json: \|\n((?:    .*\n)+)", MANIFEST, re.MULTILINE)
+    (tmp_path / "services.json").write_text(services)
+    given = dict(re.findall(r'name: (GOSSIP_\w+), value: "(.*?)"', MANIFEST))
+    settings = gather({}, folders=[str(tmp_path)], environment=given)
+    [check] = settings.defined.services["web"]["check"]
+    assert (settings.own.leave_on_terminate, check.status) == (False, "passing")
+    [(host, port)] = re.findall(r"httpGet: {host: (.*), port: (\d+), path: /ui}", MANIFEST)
+    assert settings.own.http == f"{host}:{port}"

@@ -53,7 +53,8 @@ class HTTP(Served["Server"]):
     async def running(self) -> AsyncIterator[None]:
         async with super().running():
             if self.context.own.log_format == "text":
-                print(f"page: {self.server.url}/ui", file=sys.stderr, flush=True)
+                with suppress(OSError):  # a full disk
+                    print(f"page: {self.server.url}/ui", file=sys.stderr, flush=True)
             yield
 
     async def apply(self) -> None:

@@ -21,6 +21,7 @@ from gossip.agent.parts import Context
 from gossip.agent.seeds import keep_company
 from gossip.agent.settings import OWN, RELOADED, Own
 from gossip.agent.table import AROUND, BESIDE, apply, made, running, said
+from gossip.agent.tags_file import with_saved_tags
 from gossip.agent.words import SettingsError
 from gossip.desk.lines import Json, event_to_json, event_to_line, place_of, to_json
 
@@ -64,17 +65,18 @@ class Agent:
 
     def _make(self, config: gossip.Config, *, bare: bool) -> None:
         """Makes the node and what runs beside it. Raises ConfigError."""
-        settings = self._settings
+        settings, own = self._settings, self._settings.own
         try:
             fill(settings.values.get("keyring_file"), settings.first_keys)
+            config = with_saved_tags(config, own.tags_file)
             self.node = (gossip.Memberlist if bare else gossip.Node).from_config(config)
             self.context = Context(
                 self.node,
-                settings.own,
+                own,
                 settings.defined,
                 settings.usual,
                 settings.values,
-                written=(settings.own.raft, settings.own.data_dir, settings.own.log_file),
+                written=(own.raft, own.data_dir, own.log_file, own.tags_file),
                 leave=self.stop,
                 reload=self.reload if self._reloads else None,
             )

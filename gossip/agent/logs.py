@@ -70,7 +70,8 @@ class LogFile(logging.FileHandler):
         elif not self._fails:
             self._fails = True
             text = f"ERROR: the log {self.baseFilename} cannot be written: {error.strerror}"
-            print(text, file=sys.stderr, flush=True)
+            with suppress(OSError):  # it may be on the same disk
+                print(text, file=sys.stderr, flush=True)
 
 
 def _not_opened(path: object, error: OSError) -> ConfigError:

@@ -100,5 +100,11 @@ class Agreement(Part):
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        async with self._group:
+        try:
+            await self._group.start()
+        except gossip.consensus.EngineError as error:  # as a wrong file: no restart mends it
+            raise gossip.ConfigError({"raft": str(error)}) from None
+        try:
             yield
+        finally:
+            await self._group.close()

@@ -168,6 +168,7 @@ class Own:
         "the folder of what it remembers over a restart: registered services, members and "
         "shared records",
     ] = None
+    tags_file: Annotated[File, "keep the tags that `gossip tags` sets in this file"] = None
     agent_grace: Annotated[
         int,
         Count(0, 3600, core=False),

@@ -17,13 +17,14 @@ from gossip.agent.metrics import Metrics
 from gossip.agent.own import Keys, Tags
 from gossip.agent.parts import Context, Part
 from gossip.agent.services import Agreement, Catalogue
+from gossip.agent.tags_file import TagsFile
 from gossip.agent.words import told
 
 AROUND: tuple[type[Part], ...] = (Handling,)
 """They run from before the node starts until it has ended."""
 
 BESIDE: tuple[type[Part], ...] = (
-    *(Keys, Tags, Metrics, Commands, Catalogue, Agreement, DNS, HTTP, Gateway),
+    *(Keys, Tags, TagsFile, Metrics, Commands, Catalogue, Agreement, DNS, HTTP, Gateway),
 )
 
 _log = logging.getLogger("gossip")

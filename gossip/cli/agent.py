@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
+import logging
 import os
 import signal
 import time
@@ -22,7 +23,7 @@ import gossip
 from gossip._settings import Switch
 from gossip.agent.config.judge import Settings
 from gossip.agent.config.sources import gather
-from gossip.agent.living import Agent
+from gossip.agent.living import Agent, Show
 from gossip.agent.settings import ALL, Profile, tag_in
 from gossip.agent.words import option_of
 from gossip.cli import options
@@ -46,7 +47,6 @@ OF_NO_USE = {
     "--mdns-disable-ipv4": "give seeds with --join",
     "--mdns-disable-ipv6": "give seeds with --join",
     "--iface": "give --bind",
-    "--tags-file": "write the tags into a --config-file, and reload it with SIGHUP",
     "--syslog": "the log goes to standard error, which systemd keeps",
     "--retry-max": "seeds are tried until one answers",
 }
@@ -270,7 +270,26 @@ async def run(agent: Agent) -> None:
     """Lives until a signal comes, or nobody reads the output any more."""
     on_signal(agent.stop, signal.SIGQUIT, reload=agent.context.reload)
     on_reader_gone(agent.stop)
-    await agent.live(print_json if agent.context.own.json else print_line)
+    await agent.live(despite_full_disk(print_json if agent.context.own.json else print_line))
+
+
+def despite_full_disk(show: Show) -> Show:
+    """Output that goes into a file on a full disk must not end the agent. The log says so once."""
+    fails = False
+
+    def tried(line: str, fields: dict[str, Any]) -> None:
+        nonlocal fails
+        try:
+            show(line, fields)
+            fails = False
+        except BrokenPipeError:
+            raise
+        except OSError as error:
+            if not fails:
+                logging.getLogger("gossip").error("events cannot be printed: %s", error.strerror)
+            fails = True
+
+    return tried
 
 
 def print_line(line: str, _: Mapping[str, Any]) -> None:

@@ -64,7 +64,7 @@ async def test_a_damaged_folder_stops_the_start_with_one_sentence_and_an_emptied
                     async with asyncio.timeout(WITHIN), process(*GOSSIP, *command) as ended:
                         [line] = (await ended.communicate())[0].decode().splitlines()
                     assert f"folder {file.parent} is damaged: move it away" in line
-                    assert ended.returncode
+                    assert ended.returncode == (2 if "agent" in command else 1)
             file.write_bytes(b"")
             await a.start()
             await a.until("a warning", WITHIN, lambda: lines(a, "raft.db was empty") or None)

@@ -11,10 +11,11 @@ import subprocess
 import sys
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import ANY
 
 import pytest
 from click.testing import CliRunner
@@ -25,12 +26,13 @@ from gossip.agent.handlers import Handling
 from gossip.agent.handling import Handled
 from gossip.agent.seeds import keep_company
 from gossip.agent.settings import Own
+from gossip.agent.tags_file import with_saved_tags
 from gossip.catalog import programs
 from gossip.cli.main import main
 from gossip.rpc import Client
 
 from .nodes import SLOW_ENOUGH, next_of, node, serf_node
-from .test_command_agent import PATIENCE, agent
+from .test_command_agent import HEARS_HANGUPS, PATIENCE, agent
 
 
 async def appears(path: Path, text: str = "") -> str:
@@ -360,6 +362,55 @@ async def test_a_log_file_on_a_full_disk_is_told_once() -> None:
         code, errors = await a.end()
     said = "ERROR: the log /dev/full cannot be written: No space left on device\n"
     assert (code, errors) == (0, said)
+
+
+@pytest.mark.parametrize("errors", ["2>&2", "2> /dev/full"])
+async def test_an_agent_whose_output_is_on_a_full_disk_goes_on(tmp_path: Path, errors: str) -> None:
+    log = tmp_path / "a.log"
+    options = "--name a --bind 127.0.0.1:0 --serve off --http 127.0.0.1:0 --log-level info"
+    line = f'exec "$@" agent {options} --log-file "$0" > /dev/full {errors}'
+    a = await asyncio.create_subprocess_exec("sh", "-c", line, log, *HEARS_HANGUPS)
+    try:
+        await appears(log, "events cannot be printed: No space left on device")
+        a.send_signal(signal.SIGHUP)
+        assert (await appears(log, "read again")).count("cannot be printed") == 1
+    finally:
+        with suppress(ProcessLookupError):
+            a.kill()
+        await a.wait()
+
+
+async def test_tags_of_commands_outlive_a_restart_and_those_of_settings_do_not(
+    tmp_path: Path,
+) -> None:
+    file = tmp_path / "tags.json"
+
+    @asynccontextmanager
+    async def started(*options: str) -> AsyncIterator[tuple[Client, str]]:
+        more = "--tags-file", str(file), "--rpc-addr", "127.0.0.1:0", "--log-level", "info"
+        async with agent(*options, *more) as a:
+            assert a.process.stderr is not None
+            said = ""
+            async with asyncio.timeout(PATIENCE):
+                while "commands are taken at " not in said:
+                    said += (await a.process.stderr.readline()).decode()
+            async with Client(said.split()[-1]) as client:
+                yield client, said
+            a.signal(signal.SIGQUIT)
+            assert await a.end() == (0, ANY)
+
+    async with started("--tag", "role=web", "--tag", "old=1") as (client, _):
+        await client.set_tags({"zone": "b", "size": "2"})
+        assert await appears(file, "zone") == '{\n  "size": "2",\n  "zone": "b"\n}'
+    async with started("--tag", "role=db", "--tag", "size=3") as (client, _):
+        [member] = await client.members()
+        assert member.tags == {"role": "db", "size": "3", "zone": "b"}
+    for damaged in "", "[1]", '{"a": 1}', json.dumps({"a": "x" * 600}):
+        file.write_text(damaged)
+        config = gossip.NodeConfig(tags={"role": "db"})
+        assert with_saved_tags(config, file) is config
+    async with started() as (client, said):
+        assert f"the tags in {file} are left out" in said
 
 
 def test_commands_are_taken_with_a_key_and_a_leave_ends_the_agent(tmp_path: Path) -> None:

@@ -63,7 +63,6 @@ MEANINGLESS: Mapping[str, str] = {
         "give bind": "interface serf_lan",
         "give advertise": "advertise_addr_ipv4 advertise_addr_ipv6 advertise_addrs",
         "give tags": "node_meta",
-        "write the tags into the file of the agent, and reload it with SIGHUP": "tags_file",
         "the log goes to standard error, which systemd keeps": """
             enable_syslog syslog_facility log_file log_rotate_bytes log_rotate_duration
             log_rotate_max_files""",
@@ -102,7 +101,7 @@ MEANINGLESS: Mapping[str, str] = {
 """Keys that have no use here, and what to do instead, if there is something."""
 
 _ALSO_SERFS = {
-    *("tags_file", "discover", "mdns", "interface", "enable_syslog", "syslog_facility"),
+    *("discover", "mdns", "interface", "enable_syslog", "syslog_facility"),
     *("retry_max_attempts", "statsite_addr", "statsd_addr"),
 }
 _ADDRESSES = {"bind", "advertise"}

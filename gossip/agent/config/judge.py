@@ -28,7 +28,7 @@ _ONLY_OF_NODES = OF_NODE.keys() - declared(Config).keys()
 _NEED_STATE = {"dns", "http", "raft", "wan"}
 _USUAL = {"http": "127.0.0.1:8500", "dns": "127.0.0.1:8600", "rpc_addr": "127.0.0.1:7373"}
 """What an agent serves if nothing else is said."""
-_NEED_A_NODE = {"coalesce", "event_handlers", "handler_timeout"} | _NEED_STATE
+_NEED_A_NODE = {"coalesce", "event_handlers", "handler_timeout", "tags_file"} | _NEED_STATE
 
 
 @dataclass(frozen=True, slots=True)

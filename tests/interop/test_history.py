@@ -15,4 +15,4 @@ async def test_keys_and_services_outlive_crashes_damaged_files_and_days_without_
 
 @pytest.mark.cell(9, seconds=60)
 async def test_with_raft_no_write_is_lost_and_no_lock_has_two_holders():
-    await tried(True, ["killed", "cut"])
+    await tried(True, ["killed", "engine", "cut"])

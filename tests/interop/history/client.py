@@ -5,12 +5,13 @@ from __future__ import annotations
 
 import http.client
 import json
+import socket
 import sys
 import threading
 import time
 from base64 import b64decode
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from itertools import count
 from typing import Any
 
@@ -48,6 +49,18 @@ class Client:
             value = len(json.loads(data)) if did == "find" and status == 200 else _number(data)
         self.say(did, key, value, status, sent)
 
+    def resolve(self, service: str) -> None:
+        """Asks DNS for a service, and prints that like a call by HTTP."""
+        name = bytes([len(service)]) + service.encode() + b"\7service\6consul\0"
+        sent = time.monotonic()
+        with suppress(OSError), socket.socket(type=socket.SOCK_DGRAM) as link:
+            link.settimeout(2.0)
+            link.connect(("127.0.0.1", self._port + 100))
+            link.send(b"id\0\0\0\1\0\0\0\0\0\0" + name + b"\0\1\0\1")
+            answer = link.recv(512)
+            has_failed = answer[3] & 0xF == 2
+            self.say("find", service, answer[7], 500 if has_failed else 200, sent)
+
     def say(self, did: str, key: str, value: int, status: int, sent: float) -> None:
         call = {"at": self.name, "did": did, "key": key, "value": value, "status": status}
         sys.stdout.write(json.dumps({**call, "sent": sent, "ended": time.monotonic()}) + "\n")
@@ -79,6 +92,7 @@ def find(client: Client) -> Iterator[None]:
     while True:
         path = "health/service/steady?passing"
         client.tell("find", "steady", 0, "GET", path)
+        client.resolve("steady")
         yield
 
 

@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import resource
+import shutil
 import signal
 import sqlite3
 import sys
@@ -14,7 +15,7 @@ import time
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import AsyncExitStack, closing
+from contextlib import AsyncExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
 
@@ -47,14 +48,16 @@ class Agent:
         self._progress = asyncio.Event()
         self.folder.mkdir()
 
-    async def start(self) -> None:
+    async def start(self, *before: str) -> None:
+        """before: what its command begins with."""
         environment = [f"PYTHONPATH={self.site}:{SITE}"]
         if self.clock:
             environment += [f"LD_PRELOAD={FAKETIME}", f"FAKETIME={self.clock:+d}"]
             environment += ["FAKETIME_DONT_FAKE_MONOTONIC=1"]
         with (self.folder / "log").open("ab") as log:
             self.process = await asyncio.create_subprocess_exec(
-                *(*self.inside, "env", *environment, sys.executable, "-P", "-m", "gossip", "agent"),
+                *(*self.inside, *before, "env", *environment),
+                *(sys.executable, "-P", "-m", "gossip", "agent"),
                 *("--name", self.name, "--bind", f"{self.address}:7946"),
                 *("--key-file", str(self.run.folder / "key")),
                 *("--data-dir", str(self.folder / "data"), "--http", f"127.0.0.1:{self.port}"),
@@ -182,6 +185,41 @@ async def disk_full(run: Run, agent: Agent) -> None:
     resource.prlimit(agent.process.pid, resource.RLIMIT_FSIZE, (hard, hard))
 
 
+async def started_full(run: Run, agent: Agent) -> None:
+    """It crashes, and starts again with a full disk."""
+    await agent.end(signal.SIGKILL)
+    await agent.start("prlimit", "--fsize=0:")
+    await last(8.0)
+    assert agent.process is not None
+    resource.prlimit(agent.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
+
+
+async def wiped(run: Run, agent: Agent) -> None:
+    """A new machine takes its name and address."""
+    await agent.end(signal.SIGKILL)
+    for folder in filter(Path.is_dir, agent.folder.iterdir()):
+        shutil.rmtree(folder)
+    await agent.start()
+    await last(15.0)  # until its new engine votes
+
+
+async def engine_killed(run: Run, agent: Agent) -> None:
+    assert agent.process is not None
+    for thread in Path(f"/proc/{agent.process.pid}/task").iterdir():
+        with suppress(FileNotFoundError):  # the thread has ended
+            for child in (thread / "children").read_text().split():
+                os.kill(int(child), signal.SIGKILL)
+
+
+async def all_killed(run: Run, agent: Agent) -> None:
+    await run.all(lambda each: each.end(signal.SIGKILL))
+    await run.all(lambda each: each.start())
+
+
+async def most_stood_still(run: Run, agent: Agent) -> None:
+    await asyncio.gather(*(stood_still(run, each) for each in run.agents if each is not agent))
+
+
 async def cut_off(run: Run, agent: Agent) -> None:
     run.cable.cut()
     await last(12.0)
@@ -234,6 +272,11 @@ FAULTS: Mapping[str, Fault] = {
     "short": cut_short,
     "days": days_off,
     "replaced": replaced,
+    "full-start": started_full,
+    "wiped": wiped,
+    "engine": engine_killed,
+    "all-killed": all_killed,
+    "most-stopped": most_stood_still,
 }
 
 

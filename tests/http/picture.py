@@ -56,7 +56,6 @@ async def main(place: str) -> None:
         await tab.size(1180, 700)
         await tab.open(f"http://{server.address}/ui")
         await tab.until("document.querySelector('#news').textContent.includes('node-12 failed')")
-        await tab.run("document.querySelector('summary').click()")
         await tab.until(r"/Round trip\d/.test(document.querySelector('#facts').textContent)")
         await tab.until("document.querySelector('#services .ill')")
         await tab.picture(PICTURE)

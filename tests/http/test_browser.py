@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import re
+import shlex
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
@@ -16,6 +18,7 @@ from ..catalog.nodes import node, services
 from ..io.nodes import next_of
 from .browser import CHROMIUM, Tab, browser, new_tab
 from .client import ask, server
+from .trouble import befall
 
 REQUIRED = os.environ.get("GOSSIP_REQUIRE_BROWSER", "0") not in ("", "0")
 pytestmark = pytest.mark.skipif(CHROMIUM is None and not REQUIRED, reason="needs chromium")
@@ -50,10 +53,48 @@ async def test_it_shows_what_is_wrong_as_it_happens_and_no_text_becomes_html(pla
         await tab.until("document.querySelector('#headline').textContent === 'Everything works'")
         a.services.report("web", "critical", evil)
         await tab.until("document.querySelector('#headline').textContent === 'web is down'")
-        await tab.run("document.querySelector('summary').focus()")
-        await tab.press("Enter", "\r")
         await tab.until(f"document.querySelector('.ill code')?.textContent === '{evil}'")
         assert await tab.run("document.querySelectorAll('main img').length") == 0
+        await tab.run("document.querySelector('summary').focus()")
+        await tab.press("Enter", "\r")
+        a.services.report("web", "warning", "slow")
+        await tab.until("document.querySelector('#because').textContent.includes('slow')")
+        assert not await tab.run("document.querySelector('details').open"), "it was closed by hand"
+
+
+async def test_in_a_large_pool_the_cause_comes_first_and_then_what_has_least_left(place) -> None:
+    def texts(selector: str) -> str:
+        return f"[...document.querySelectorAll('{selector}')].map(each => each.innerText)"
+
+    async with server("a") as a, page(place, a.address) as tab:
+        befall(a)
+        title = "14 members have failed; 27 services are affected"
+        await tab.until(f"document.querySelector('#headline').textContent === '{title}'")
+        names = await tab.run(texts("details[open] summary bdi"))
+        assert (names[:5], len(names)) == (
+            ["reports", "payments", "mailer", "search", "app-00"],
+            28,
+        )
+        assert "vm-016 has failed. No answer to a" in (await tab.run(texts(".ill code")))[0]
+        _, silent, crashed, *_ = await tab.run(texts("#news li"))
+        assert re.search(r"11 more failed\s+\d+ \w+,? \d\d:\d\d:\d\d\s+They do not answer", silent)
+        assert re.search(r"vm-001 failed.*process has ended", crashed, re.S)
+        assert not await tab.run("document.querySelector('#map').checkVisibility()")
+        await tab.run("document.querySelector('#findings a').click()")
+        await tab.until("document.querySelector('#map').checkVisibility()")
+        await tab.run("document.querySelector('.chip .failed').click()")
+        assert len(await tab.run(texts(".named bdi"))) == 14
+
+
+async def test_what_the_doctor_finds_is_shown_instead_of_everything_works(place, monkeypatch):
+    async def full(desk: object) -> list[gossip.Problem]:
+        return [gossip.Problem(0.0, "disk", "/data", "no space")]
+
+    monkeypatch.setattr("gossip.desk.files.problems", full)
+    async with server("a") as a, page(place, a.address) as tab:
+        await tab.until("document.querySelector('#findings').innerText.includes('/data: no space')")
+        title = await tab.run("document.querySelector('#headline').textContent")
+        assert title == "Something is wrong at a"
 
 
 async def test_a_name_from_right_to_left_turns_no_words_around_it(place: str) -> None:
@@ -138,6 +179,11 @@ async def test_the_card_of_a_member_says_what_gossip_why_says(place: str) -> Non
         card = "document.querySelector('#person').innerText"
         await tab.until(f"{card}.includes('gossip force-leave db-1')")
         assert "connection refused" in await tab.run(card)
+        lines = "[...document.querySelectorAll('.command code')].map(each => each.textContent)"
+        assert await tab.run(lines) == ["gossip why db-1", "gossip force-leave db-1"]
+        name = "-a'; reboot"
+        [line] = await tab.run(f"import('/ui/words.js').then(w => w.commands({name!r}, ''))")
+        assert shlex.split(line) == ["gossip", "why", "--", name]
         # In one box: as two they would have a gap before the colon.
         assert (
             await tab.run("document.querySelector('#person li bdi').parentNode.tagName") == "SPAN"

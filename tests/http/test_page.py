@@ -11,12 +11,14 @@ from importlib.resources import files
 from typing import Any
 
 import gossip
-from gossip.catalog import TTL
+from gossip.catalog import TTL, Check, Health
+from gossip.catalog.records import CHECK, write_check
 from gossip.servers.http import Server, page
 from gossip.servers.http.board import Board
 from gossip.servers.http.news import ITEMS_MAX, News
 
 from ..catalog.nodes import SECONDS_MAX, services
+from ..dns.pool import Instance, Pool
 from .client import ask, server
 
 PAGE = files("gossip.servers.http") / "ui"
@@ -176,6 +178,38 @@ def test_what_happens_again_to_the_same_node_is_an_item_of_its_own() -> None:
         ("joined", ["a"]),
         ("left", ["a"]),
     ] * 2
+
+
+def test_only_what_has_the_same_reason_is_one_item_also_of_many_services() -> None:
+    board, pool = Board(), Pool()
+    news, names = News(board), [f"s{number}" for number in range(400)]
+
+    def told(now: float, name: str, status: str, output: str = "") -> None:
+        check = Check(f"{name}0", "up", Health(status), output, service_id=f"{name}0")
+        record = gossip.Record("a", CHECK + check.id, write_check(check))
+        pool.catalog.learn(CHECK, gossip.RecordChanged(record))
+        news.compare(pool.catalog, now)
+
+    for name in names:
+        pool.register(name, [Instance(status="critical")])
+    news.compare(pool.catalog, 0.0)
+    for number, name in enumerate(names):
+        told(number / 20, name, "passing")
+    told(21.0, "s0", "critical", "disk full")
+    told(21.0, "s1", "critical", "refused")
+    told(22.0, "s2", "critical", "disk full")
+    told(22.0, "s0", "passing")
+    told(28.0, "s1", "passing")
+    items = board.open(lambda: None).take()["news"].values()
+    assert [
+        (each["kind"], each["services"], each["names"][:2], each["text"]) for each in items
+    ] == [
+        ("passing", 400, ["s0", "s1"], ""),
+        ("critical", 2, ["s0", "s2"], "disk full"),
+        ("critical", 1, ["s1"], "refused"),
+        ("passing", 1, ["s0"], ""),
+        ("passing", 1, ["s1"], ""),
+    ]
 
 
 def test_a_member_keeps_why_it_failed() -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Mapping
+from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any
 
 import gossip
@@ -17,8 +19,9 @@ from gossip.servers.http.board import Board, Row
 ITEMS_MAX = 200
 """So many of the last things that happened are shown."""
 
-TOGETHER = 5.0
-"""If the same happens on several nodes within this many seconds, it is one item."""
+TOGETHER, TOGETHER_MAX = 5.0, 60.0
+"""What happens to several nodes or services for the same reason is one item: the longest pause
+between two of them, and the longest time for all, in seconds."""
 
 NODES_MAX = 5
 TEXT_MAX = 300
@@ -39,7 +42,7 @@ class News:
     def __init__(self, board: Board) -> None:
         self.names: set[str] = set()  # of the members, as the node has them
         self._board = board
-        self._items: deque[str] = deque()
+        self._recent: deque[_Item] = deque(maxlen=ITEMS_MAX)
         self._count = 0
         self._indexes: Mapping[str, int] | None = None
         self._instances: dict[str, Mapping[str, Instance]] = {}  # of each service, by their places
@@ -151,24 +154,59 @@ class News:
     # What happened.
 
     def _add(self, now: float, kind: str, name: str = "", node: str = "", **more: Any) -> None:
-        nodes = [plain(node)] if node else []
-        for key in reversed(self._items):
-            item = self._board.get("news", key)
-            if item is None or now > item["at"] + TOGETHER:
+        node = plain(node)
+        if kind == "event":
+            reason = name
+        else:
+            reason = more["why"]["cause"] if "why" in more else more.get("text")
+        item = self._joined(now, (kind, reason), (name, node))
+        if item is None:
+            self._count += 1
+            row = {"at": round(now, 1), "kind": kind, "name": name, **more}
+            item = _Item(str(self._count), (kind, reason), row)
+            self._recent.append(item)
+            self._board.put("news", str(self._count - ITEMS_MAX), None)
+        self._board.put("news", item.key, item.take(now, name, node))
+
+    def _joined(self, now: float, what: object, subject: tuple[str, str]) -> _Item | None:
+        """The item that says the same of others, unless a newer one is about this subject."""
+        while self._recent and now > self._recent[0].row["at"] + TOGETHER_MAX:
+            self._recent.popleft()
+        for item in reversed(self._recent):
+            if subject in item.subjects:
                 break
-            if (item["kind"], item["name"]) == (kind, name):
-                if set(nodes) & set(item["nodes"]):
-                    break  # it happened to this node again
-                nodes = [*item["nodes"], *nodes][:NODES_MAX]
-                row = {**item, "nodes": nodes, "count": item["count"] + 1}
-                self._board.put("news", key, row)
-                return
-        self._count += 1
-        self._items.append(str(self._count))
-        item = {"at": round(now, 1), "kind": kind, "name": name, "nodes": nodes, "count": 1, **more}
-        self._board.put("news", self._items[-1], item)
-        if len(self._items) > ITEMS_MAX:
-            self._board.put("news", self._items.popleft(), None)
+            if item.what == what and now <= item.last + TOGETHER:
+                return item
+        return None
+
+
+@dataclass(slots=True)
+class _Item:
+    """A line of the news that can still grow.
+
+    what: its kind and reason. subjects: to which service on which node it happened.
+    """
+
+    key: str
+    what: object
+    row: Row
+    last: float = 0.0
+    subjects: set[tuple[str, str]] = field(default_factory=set)
+    names: dict[str, None] = field(default_factory=dict)
+    nodes: dict[str, None] = field(default_factory=dict)
+
+    def take(self, now: float, name: str, node: str) -> Row:
+        """Adds a subject, and returns the row."""
+        self.last, self.names[name] = now, None
+        if node:
+            self.nodes[node] = None
+            self.subjects.add((name, node))
+        return self.row | {
+            "names": [*islice(self.names, NODES_MAX)],
+            "services": len(self.names),
+            "nodes": [*islice(self.nodes, NODES_MAX)],
+            "count": len(self.nodes),
+        }
 
 
 def _place(instance: Instance) -> str:

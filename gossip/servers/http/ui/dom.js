@@ -34,6 +34,17 @@ export const mark = status => make("i", { class: `mark ${status}`, "aria-hidden"
 /** Text for screen readers only. */
 export const spoken = text => make("span", { class: "sr" }, text)
 
+/** A command with a button that copies it. Without HTTPS other machines have no clipboard: there a
+ * click selects it. */
+export function command(line) {
+  const copy = async ({ target }) => {
+    await navigator.clipboard.writeText(line)
+    target.textContent = "Copied"
+  }
+  const button = navigator.clipboard && make("button", { onclick: copy }, "Copy")
+  return make("div", { class: "command" }, make("code", {}, line), button)
+}
+
 /** One element for each item, in their order. An element stays as long as its item, with the focus
  * and what is open in it, and is filled again when the item has changed. */
 export class Rows {

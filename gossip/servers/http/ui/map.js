@@ -6,6 +6,8 @@ import { groups } from "./groups.js"
 import { pool } from "./live.js"
 import { bdi, count } from "./words.js"
 
+const NAMED = 3 // more names of members in trouble would cover each other
+
 const box = $("#map"),
   canvas = box.querySelector("canvas"),
   tip = box.querySelector(".tip")
@@ -65,13 +67,16 @@ export function drawMap() {
   }
   const ill = spots.filter(each => each.status === "failed" || each.status === "suspect")
   ill.forEach(drawIll)
+  for (const { name, status, x, y } of ill.length <= NAMED ? ill : []) {
+    label(name, x, y - 16, inkOf(status))
+  }
   pen.fillStyle = colour("--ink")
   circle(x, y, 5, "fill")
   label(pool.agent.name, x, y + 16, "--ink")
   const told = `${count(spots.length, "other member")} around ${pool.agent.name}`
   canvas.setAttribute(
     "aria-label",
-    `${told}, ${ill.length} of them failed or suspected. The view Members lists all.`,
+    `${told}, ${ill.length} of them failed or suspected. The tiles beside it list all.`,
   )
 }
 
@@ -121,10 +126,10 @@ const TRIANGLE = [
   [-7, 6],
 ]
 
-/** The first dozen have their names. */
-function drawIll({ name, status, x, y }, number) {
-  const ink = status === "failed" ? "--bad" : "--warn"
-  pen.fillStyle = colour(ink)
+const inkOf = status => (status === "failed" ? "--bad" : "--warn")
+
+function drawIll({ status, x, y }) {
+  pen.fillStyle = colour(inkOf(status))
   pen.strokeStyle = colour("--panel")
   pen.lineWidth = 2
   pen.beginPath()
@@ -133,7 +138,6 @@ function drawIll({ name, status, x, y }, number) {
   pen.closePath()
   pen.stroke()
   pen.fill()
-  if (number < 12) label(name, x, y - 16, ink)
 }
 
 let zones = []

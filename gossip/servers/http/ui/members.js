@@ -1,12 +1,12 @@
 // All members, by their zones, and one of them in full.
 
-import { $, Rows, make, mark, spoken } from "./dom.js"
+import { $, Rows, command, make, mark, spoken } from "./dom.js"
 import { groups } from "./groups.js"
 import { ask, pool } from "./live.js"
-import { tick, time } from "./times.js"
-import { bdi, count, failure, span } from "./words.js"
+import { date, tick } from "./times.js"
+import { bdi, commands, count, failure, span } from "./words.js"
 
-const NAMED = 80 // in larger pools a tile has no room for the name
+const NAMED = 80 // if more are shown, a tile has no room for the name
 const ONLY = [
   ["", "All"],
   ["failed", "failed"],
@@ -99,22 +99,26 @@ export function showMembers(filter, open) {
   }
   const here = statuses.filter(each => each !== "left").length
   $("#member-count").textContent = count(here, "member")
-  const named = pool.members.size <= NAMED
+  const wanted = new Set()
+  for (const [name, { status, address, tags }] of pool.members) {
+    const texts = Object.entries(tags).map(([tag, value]) => `${tag}=${value}`)
+    if ((only ? status === only : status !== "left") && filter(name, address, ...texts)) {
+      wanted.add(name)
+    }
+  }
+  const named = wanted.size <= NAMED
   const shown = groups(pool.members)
     .map(([title, names]) => {
       const tiles = names
         .sort()
-        .filter(name => {
-          const { status, address, tags } = pool.members.get(name)
-          const texts = Object.entries(tags).map(([tag, value]) => `${tag}=${value}`)
-          return (only ? status === only : status !== "left") && filter(name, address, ...texts)
-        })
+        .filter(name => wanted.has(name))
         .map(name => [name, { status: pool.members.get(name).status, open: name === open, named }])
       return [title, { title, tiles, named }]
     })
     .filter(([, { tiles }]) => tiles.length)
   zones.show(shown)
   $("#no-members").hidden = shown.length > 0
+  $("#map-card").hidden = pool.members.size < 2
   showPerson(open)
 }
 
@@ -180,6 +184,10 @@ function showPerson(name) {
     ],
     ["Tags", tags.join(", ") || "none"],
   ]
+  const shown = JSON.stringify([name, member, told.why])
+  if (box.shown === shown && box.contains(document.activeElement)) return // keeps the focus
+  box.shown = shown
+  const lines = member.status === "alive" && verdict === "It is alive." ? [] : commands(name, verdict)
   box.replaceChildren(
     make(
       "div",
@@ -187,6 +195,7 @@ function showPerson(name) {
       make("h2", {}, mark(member.status), bdi(name)),
       make("p", {}, `${states[member.status]} ${verdict === "It is alive." ? "" : verdict}`),
     ),
+    make("div", { class: "commands" }, lines.map(command)),
     make(
       "dl",
       {},
@@ -196,7 +205,7 @@ function showPerson(name) {
       "ol",
       { "aria-label": "What happened to it" },
       (told.why?.story ?? []).map(({ at, by, text }) =>
-        make("li", {}, time(at, " ago"), make("span", {}, by ? `${bdi(by)}: ${text}` : text)),
+        make("li", {}, date(at), make("span", {}, by ? `${bdi(by)}: ${text}` : text)),
       ),
     ),
     make("a", { href: "#/members", class: "close", "aria-label": "Close" }, "×"),

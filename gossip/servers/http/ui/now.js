@@ -1,8 +1,9 @@
 // The first view: what is wrong, the services, and what happened.
 
+import { findings, showFindings } from "./doctor.js"
 import { $, Rows, make, mark, spoken, write } from "./dom.js"
 import { pool } from "./live.js"
-import { tick, time } from "./times.js"
+import { ago, date, tick } from "./times.js"
 import {
   bdi,
   count,
@@ -16,18 +17,21 @@ import {
 } from "./words.js"
 
 const CELLS = 20 // instances that are drawn one by one
-const PASSING = 50 // instances of a service that are listed although they work
+const FAILING = 2 // instances that are listed in a service that has opened by itself
+const PASSING = 50 // instances that are listed although they work, in one that somebody has opened
 
 const services = new Rows(
   $("#services"),
   () => {
     const body = make("div", { class: "instances" })
-    const box = make("details", { class: "service" }, make("summary"), body)
+    const head = make("summary", { onclick: () => (box.chosen = true) })
+    const box = make("details", { class: "service" }, head, body)
     box.addEventListener("toggle", () => open(box))
     return box
   },
   (box, service) => {
     box.service = service
+    if (!box.chosen) box.open = service.status !== "passing"
     box.firstElementChild.replaceChildren(...line(service))
     open(box)
   },
@@ -51,15 +55,24 @@ function open(box) {
   const { instances } = box.service
   const ill = instances.filter(each => each.status !== "passing")
   const well = instances.slice(ill.length)
-  const shown = well.slice(0, PASSING)
+  const [failing, passing] = box.chosen ? [ill.length, PASSING] : [FAILING, 0]
+  const onclick = () => {
+    box.chosen = true
+    open(box)
+  }
+  const more = []
+  if (ill.length > failing) more.push(make("button", { onclick }, `Show all ${ill.length} that fail`))
+  if (box.chosen && well.length > passing) {
+    more.push(make("p", {}, `and ${count(well.length - passing, "more instance")} that work`))
+  }
   box.lastElementChild.replaceChildren(
-    ...ill.map(each =>
-      make("div", { class: `ill ${each.status}` }, place(each), make("code", {}, each.reason)),
-    ),
-    ...shown.map(each => make("div", {}, place(each))),
-    ...(well.length > shown.length
-      ? [make("p", {}, `and ${count(well.length - shown.length, "more instance")} that work`)]
-      : []),
+    ...ill
+      .slice(0, failing)
+      .map(each =>
+        make("div", { class: `ill ${each.status}` }, place(each), make("code", {}, each.reason)),
+      ),
+    ...well.slice(0, passing).map(each => make("div", {}, place(each))),
+    ...more,
   )
 }
 
@@ -71,7 +84,7 @@ const place = each =>
     make("a", { href: `#/members/${encodeURIComponent(each.node)}` }, bdi(each.node)),
     make("span", {}, each.address.replace(/:0$/, "")),
     make("span", {}, each.tags.map(bdi).join(", ")),
-    time(each.since, " ago"),
+    ago(each.since),
   )
 
 const news = new Rows(
@@ -82,7 +95,7 @@ const news = new Rows(
     row.replaceChildren(
       mark(status),
       make("b", {}, title),
-      time(one.at),
+      date(one.at),
       ...(text ? [make("p", {}, text)] : []),
     )
   },
@@ -101,17 +114,19 @@ function summaries() {
     .sort(worseFirst)
 }
 
-export function showNow(filter) {
+/** again: draws the page again. */
+export function showNow(filter, again) {
   $("#board").hidden = false
   const all = summaries()
   const found = all.filter(({ name, instances }) =>
     filter(name, ...instances.flatMap(each => [each.node, ...each.tags])),
   )
   services.show(found.map(each => [each.key, each]))
-  const [title, text] = headline(pool.agent, all, pool.members)
+  const [title, text] = headline(pool.agent, all, pool.members, findings)
   write($("#headline"), title)
   write($("#because"), text)
   showFacts(all)
+  showFindings(again)
   news.show([...pool.news].reverse())
   $("#news").hidden = !pool.news.size
   $("#no-news").hidden = pool.news.size > 0
@@ -140,10 +155,8 @@ function showFacts(all) {
 }
 
 function showEmpty(all, found) {
-  const alone = pool.members.size < 2
   const [seed] = [...pool.members.values()].map(each => each.address)
-  for (const part of ["#map", "#map-key"]) $(part).hidden = alone
-  $("#alone").hidden = !alone
+  $("#alone").hidden = pool.members.size > 1
   $("#join").textContent = joining(seed)
   const command = `curl -X PUT -d '{"Name": "web", "Port": 80}'`
   const path = "/v1/agent/service/register"

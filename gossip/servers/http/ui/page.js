@@ -40,9 +40,9 @@ function show() {
   if (view === "kv") showKV(filter, open)
   else hideKV()
   if (!pool.agent) return
-  if (view === "members") showMembers(filter, open)
-  if (view === "now") {
-    showNow(filter)
+  if (view === "now") showNow(filter, soon)
+  if (view === "members") {
+    showMembers(filter, open)
     if (pool.moved) drawMap()
     pool.moved = false
   }

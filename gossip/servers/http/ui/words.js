@@ -60,14 +60,15 @@ export function summary(name, row) {
   return { key: name, name: instances[0].name, instances, up, status: instances[0].status }
 }
 
-/** Services that are down come first, then those with failed instances, then warnings. */
+/** By the share of instances that is left: 1 of 3 comes before 29 of 30. Then warnings. */
 export function worseFirst(a, b) {
-  const rank = each => (each.up ? 1 + ORDER.indexOf(each.status) : 0)
-  return rank(a) - rank(b) || (a.key < b.key ? -1 : 1)
+  const share = each => each.up / each.instances.length
+  const rank = each => ORDER.indexOf(each.status)
+  return share(a) - share(b) || rank(a) - rank(b) || (a.key < b.key ? -1 : 1)
 }
 
-/** The sentence on top of the page, and one that explains it. */
-export function headline(agent, services, members) {
+/** The sentence on top of the page, and one that explains it. findings: of `gossip doctor`. */
+export function headline(agent, services, members, findings) {
   if (!agent.ready) {
     return [
       "This agent has not heard from its pool yet",
@@ -75,11 +76,12 @@ export function headline(agent, services, members) {
     ]
   }
   if (agent.isolated) {
-    const text = "No other member answers. What you see here is as it was before."
+    const text = "No other member answers: check its network. What you see here is as it was."
     return [`${bdi(agent.name)} is cut off from its pool`, text]
   }
   const ill = services.filter(each => each.status === "critical")
   const failed = [...members].filter(([, member]) => member.status === "failed")
+  if (ill.some(isAffected)) return ofAffected(failed, ill)
   if (ill.length) return [ofServices(ill), reasons(ill, members)]
   const warned = services.filter(each => each.status === "warning")
   if (warned.length) {
@@ -87,14 +89,9 @@ export function headline(agent, services, members) {
     const title = `${list(warned.map(each => each.name))} ${verb}, with a warning`
     return [title, reasons(warned, members)]
   }
-  if (failed.length) {
-    const [[name, member]] = failed
-    if (failed.length === 1) return [`${bdi(name)} has failed`, failure(member.why)]
-    return [
-      `${count(failed.length, "member")} have failed`,
-      `${list(failed.map(([each]) => each))}.`,
-    ]
-  }
+  if (failed.length) return ofMembers(failed)
+  const fault = findings.find(each => each.level === "FAIL")
+  if (fault) return [`Something is wrong at ${bdi(agent.name)}`, bdi(fault.text)]
   if (!services.length) {
     return [
       "No services yet",
@@ -102,6 +99,31 @@ export function headline(agent, services, members) {
     ]
   }
   return ["Everything works", "Every instance passes its checks, and no member has failed."]
+}
+
+const isAffected = service => service.instances.some(isCutOff)
+
+function ofMembers(failed) {
+  const names = failed.map(([name]) => name)
+  if (failed.length === 1) return [`${bdi(names[0])} has failed`, failure(failed[0][1].why)]
+  return [`${count(failed.length, "member")} have failed`, `${list(names)}.`]
+}
+
+/** The cause comes first, then what follows from it. */
+function ofAffected(failed, ill) {
+  if (!failed.length) return [ofServices(ill), "Their members have failed."]
+  const [title, text] = ofMembers(failed)
+  const names = services => list(services.map(each => each.name))
+  const are = services => (services.length === 1 ? "is" : "are")
+  const affected = ill.filter(isAffected)
+  const down = affected.filter(each => !each.up)
+  const others = ill.filter(each => !isAffected(each))
+  return [
+    `${title}; ${count(affected.length, "service")} ${are(affected)} affected`,
+    text +
+      (down.length ? ` ${names(down)} ${are(down)} down.` : "") +
+      (others.length ? ` Checks of ${names(others)} fail for another reason.` : ""),
+  ]
 }
 
 function ofServices(ill) {
@@ -133,22 +155,33 @@ export function joining(seed) {
   return `gossip agent --join ${seed}${isHere ? "" : " --bind ITS-ADDRESS --key-file gossip.key"}`
 }
 
+/** The commands that help with a member. They are made here: a name could put others into the
+ * verdict of `gossip why`. */
+export function commands(name, verdict) {
+  const word = /^\w[\w.@-]*$/.test(name) ? name : `-- '${name.replaceAll("'", "'\\''")}'`
+  const next = [`force-leave ${word}`, "doctor"]
+  const named = next.filter(each => verdict.includes(`gossip ${each.split(" ")[0]}`))
+  return [`why ${word}`, ...named].map(each => `gossip ${each}`)
+}
+
 /** What happened, as a status for its sign, a title and a text. */
-export function item({ kind, name, nodes, count: many, text, why }) {
+export function item({ kind, names, services, nodes, count: many, text, why }) {
   const who = list(nodes, many)
-  const what = name && bdi(name)
+  const what = services > 3 ? count(services, "service") : list(names)
+  const s = services > 1 ? "" : "s"
+  const together = why?.cause === "crashed" ? "Their processes have ended." : "They do not answer."
   const titles = {
     joined: ["alive", `${who} joined`],
     left: ["left", `${who} left`],
-    failed: ["failed", `${who} failed`, many === 1 ? failure(why) : ""],
-    restarted: ["alive", `${who} was started anew`, "It was gone only for a moment."],
+    failed: ["failed", `${who} failed`, many === 1 ? failure(why) : together],
+    restarted: ["alive", `${who} restarted`, "It took only a moment."],
     healed: ["alive", "Failed members are back", text],
     event: ["event", `Event ${what}`, text],
     registered: ["new", `${what} registered`, `on ${who}`],
     deregistered: ["left", `${what} deregistered`, `on ${who}`],
-    passing: ["passing", `${what} works on ${who}`, text],
-    warning: ["warning", `${what} warns on ${who}`, text],
-    critical: ["critical", `${what} fails on ${who}`, text],
+    passing: ["passing", `${what} work${s} on ${who}`, text],
+    warning: ["warning", `${what} warn${s} on ${who}`, text],
+    critical: ["critical", `${what} fail${s} on ${who}`, text],
   }
   return titles[kind] ?? ["new", kind, text]
 }

@@ -154,7 +154,7 @@ def noticed(found: Checkup) -> Iterator[Finding]:
             text = f"{problem.text}; raise `ulimit -n`, or LimitNOFILE in the unit of systemd"
             yield Finding("files", text, level="WARN")
         elif problem.code == "disk":
-            yield Finding("disk", f"{problem.where}: {problem.text}")
+            yield Finding("disk", f"{problem.where}: {problem.text}; make room, or mend the disk")
         elif problem.code == "key-file":
             text = f"{problem.where}: {problem.text}; see gossip keys"
             yield Finding("key-file", text, level="WARN")

@@ -143,7 +143,7 @@ def judge(name: str, why: Why, now: float, lost: str = "") -> str:
     if "isolated" in there:
         return f"Nobody knows: {there['isolated']}. Is its own machine cut off? gossip doctor"
     if "hangs" in there:
-        return f"Its process hangs: {there['hangs']}."
+        return f"Its process hangs: {there['hangs']}. Look at its machine, or restart it."
     refuted = sum(fact.kind == "refuted" and now - fact.at < HOUR for fact in why.facts)
     if refuted >= 3 and (status != "failed" or why.called == "connected"):
         return "It answers, but late: look at its load and its health."
@@ -157,19 +157,21 @@ def judge(name: str, why: Why, now: float, lost: str = "") -> str:
         return f"It runs, but UDP between it and {cut_off[-1]} fails: gossip doctor there."
     if status == "alive":
         return ALIVE + (" It refuted what was said of it." if refuted else "")
+    if why.called == "refused":
+        return (
+            f"Its process is gone, its host answers. Start it, or: gossip force-leave {quote(name)}"
+        )
+    # Members that are really gone spoil the health of those who probe them.
     unwell = [fact.by for fact in why.facts if fact.health > HEALTH_FINE]
-    if unwell:
+    if unwell and why.called in ("", "connected"):
         return f"{unwell[-1]}, who accuses it, is itself in trouble: gossip why {quote(unwell[-1])}"
     if len(why.together) > 2:
         some = ", ".join(why.together[:5]) + (" ..." if len(why.together) > 5 else "")
         return f"{len(why.together)} members failed at once: a switch, a zone, a partition? {some}"
     if why.called == "connected":
         return "It runs, and TCP reaches it; UDP between it and the others may not."
-    if why.called == "refused":
-        return (
-            f"Its process is gone, its host answers. Start it, or: gossip force-leave {quote(name)}"
-        )
-    return "Its host, or the network to it, is down."
+    for_good = f"If it is gone for good: gossip force-leave {quote(name)}"
+    return f"Its host, or the network to it, is down. {for_good}"
 
 
 def forced_or_goodbye(kinds: Sequence[str]) -> str:

@@ -176,7 +176,9 @@ async def test_files_that_cannot_be_written_or_have_another_key_are_named(
         monkeypatch.setattr(files, "TemporaryFile", lambda **_: Full())
         disk, key = diagnose(await client.examine())
     assert (disk.code, disk.level, key.code, key.level) == ("disk", "FAIL", "key-file", "WARN")
-    assert disk.text == f"{tmp_path}: nothing can be written there: no space left on device"
+    assert disk.text.startswith(
+        f"{tmp_path}: nothing can be written there: no space left on device;"
+    )
 
 
 def test_a_machine_that_is_cut_off_is_not_called_late() -> None:

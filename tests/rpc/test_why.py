@@ -179,6 +179,8 @@ def why(
         (why("failed", "elsewhere", "failed", called="connected"), "It runs, but "),
         (why("failed", "failed", "isolated", called="no answer in 3 s"), "Nobody knows: "),
         (why("failed", "failed", health=3), "web-7, who accuses it, is itself in trouble"),
+        (why("failed", "failed", health=3, called="no answer in 3 s"), "Its host, or the network"),
+        (why("failed", "failed", health=3, together=4, called="refused"), "Its process is gone"),
         (why("failed", "failed", together=4), "4 members failed at once"),
         (why("failed", "failed", called="connected"), "It runs, and TCP reaches it"),
         (why("failed", "failed", called="refused"), "Its process is gone, its host answers."),

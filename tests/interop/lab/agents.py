@@ -34,6 +34,7 @@ class Agent:
 
     def __init__(self, name: str, inside: Sequence[str], rpc: str, running: Process) -> None:
         self.name = name
+        self.inside = inside
         self._command = (*inside, sys.executable, "-m", "gossip")
         self._rpc = rpc
         self.process = running
@@ -79,7 +80,8 @@ async def agent_in(
 ) -> AsyncIterator[Agent]:
     """An agent in a network, which has told of its start. inside: what a command begins with that
     is to run there."""
-    command = (*inside, sys.executable, "-m", "gossip", "agent", "--plaintext", f"--name={name}")
+    command = [*inside, sys.executable, "-m", "gossip", "agent", f"--name={name}"]
+    command += ["--plaintext"] * (not any(each.startswith("--key-file") for each in options))
     async with process(*command, rpc, *options) as running:
         started = Agent(name, inside, rpc, running)
         await started.said("started")

@@ -61,6 +61,15 @@ def test_an_instance_is_there_when_its_node_and_its_checks_are() -> None:
     assert nodes(found, "web") == ["a", "b"]
 
 
+def test_an_instance_that_gets_another_name_leaves_the_old_service() -> None:
+    found = catalog("a")
+    found.learn(SERVICE, service("a", "web"))
+    assert nodes(found, "web") == ["a"]
+    renamed = Record("a", SERVICE + "web", write_service(Service("shop", "web")))
+    found.learn(SERVICE, RecordChanged(renamed))
+    assert (nodes(found, "web"), nodes(found, "shop")) == ([], ["a"])
+
+
 def test_a_check_of_the_node_counts_for_all_its_services() -> None:
     found = catalog("a", "b")
     for owner in "ab":

@@ -12,7 +12,7 @@ import pytest
 
 from gossip.catalog.blocks import Block
 from gossip.catalog.fields import KEY, OPERATION, SESSION
-from gossip.servers.http.reading import Refusal, body
+from gossip.servers.http.reading import Refusal, body, waiting
 
 from .client import ask, server
 
@@ -160,3 +160,8 @@ async def test_a_deep_or_huge_body_is_refused_in_short(sent: bytes, status: int,
         refused = await ask(a.address, "agent/service/register", sent)
         assert (refused.status, said in refused.text) == (status, True), refused.text
         assert len(refused.text) < 1000
+
+
+@pytest.mark.parametrize(("wait", "seconds"), [("2s", 2), ("0s", 300), ("100h", 600)])
+def test_a_client_waits_for_ten_minutes_at_most(wait: str, seconds: float) -> None:
+    assert waiting({"index": "7", "wait": wait}) == (7, seconds)

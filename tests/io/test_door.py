@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import socket
 import ssl
 import weakref
 
@@ -91,3 +92,18 @@ async def test_a_client_that_speaks_no_tls_leaves_no_line_in_the_log(
     writer.close()
     await door.close()
     assert caplog.messages == []
+
+
+async def test_a_client_that_never_begins_tls_has_a_place_only_for_a_while(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(door_module, "HANDSHAKE_SECONDS", 0.05)
+    door = Door("the server", 1)
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    place = door.open(HERE, streams(lambda *_: None), tls)
+    with socket.create_connection(place) as first, socket.create_connection(place):
+        first.setblocking(False)
+        async with asyncio.timeout(20):
+            assert await asyncio.get_running_loop().sock_recv(first, 1) == b""
+    await door.close()
+    assert "1 clients are connected: further ones are closed" in caplog.text

@@ -166,3 +166,11 @@ async def test_a_monitor_that_does_not_read_is_told_less(monkeypatch) -> None:
             (connection,) = [each for each in server._connections if each._stuck]
             waiting = connection._writer.transport.get_write_buffer_size()
             assert waiting < 200_000
+
+
+async def test_a_client_has_only_so_many_streams(monkeypatch) -> None:
+    monkeypatch.setattr(bounds, "SUBSCRIPTIONS_MAX", 2)
+    async with agents.agent() as server, agents.connected(server) as client:
+        for seq, error in enumerate(("", "", "a client has at most 2 streams"), 1):
+            client.send({"Command": "stream", "Seq": seq}, {"Type": "user"})
+            assert await client.next() == {"Error": error, "Seq": seq}

@@ -16,10 +16,12 @@ from click.testing import CliRunner
 
 import gossip
 from gossip._io.reporting import outside
+from gossip._serf.tags import encode_tags
 from gossip.cli.doctor import report
 from gossip.cli.doctor.seed import judge as judge_seed
 from gossip.cli.main import main
 from gossip.cli.output import Output
+from gossip.consensus.pool import shortage, tag_of
 from gossip.desk import files
 from gossip.desk.findings import diagnose, summary, unknown
 from gossip.desk.why import judge
@@ -207,6 +209,23 @@ def test_narrow_paths_and_wrong_clocks_are_warnings() -> None:
     late = replace(FINE, ahead=7200.0)
     (here,) = diagnose(examined(late, replace(late, name="db-2")))
     assert (here.at, here.level) == ("web-1", "FAIL")
+    assert here.text == "the clock of web-1 is 7200 s behind"
+
+
+@pytest.mark.parametrize(("text", "level"), [("ends on", "WARN"), ("ended on", "FAIL")])
+def test_a_certificate_is_a_failure_once_it_has_ended(text: str, level: str) -> None:
+    (found,) = diagnose(examined(problems=(gossip.Problem(0.0, "cert", "CN=a", text),)))
+    assert found.level == level
+
+
+@pytest.mark.parametrize(
+    ("left", "away", "is_lost"), [(1, 0, False), (2, 1, False), (1, 1, True), (2, 2, True)]
+)
+def test_half_of_a_group_is_no_majority(left: int, away: int, is_lost: bool) -> None:
+    meta = encode_tags({"raft": tag_of(4000, "1" * 16, "2" * 16)})
+    statuses = [gossip.Status.ALIVE] * left + [gossip.Status.FAILED] * away
+    members = [gossip.Member("a", DB, meta=meta, status=status) for status in statuses]
+    assert bool(shortage(members, "raft")) == is_lost
 
 
 def test_what_nobody_could_be_asked_about_is_not_called_well() -> None:

@@ -155,10 +155,9 @@ class News:
 
     def _add(self, now: float, kind: str, name: str = "", node: str = "", **more: Any) -> None:
         node = plain(node)
-        if kind == "event":
+        reason = more["why"]["cause"] if "why" in more else more.get("text")
+        if kind == "event":  # else a flood of them would push all other news out
             reason = name
-        else:
-            reason = more["why"]["cause"] if "why" in more else more.get("text")
         item = self._joined(now, (kind, reason), (name, node))
         if item is None:
             self._count += 1

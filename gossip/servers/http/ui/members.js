@@ -187,7 +187,7 @@ function showPerson(name) {
   const shown = JSON.stringify([name, member, told.why])
   if (box.shown === shown && box.contains(document.activeElement)) return // keeps the focus
   box.shown = shown
-  const lines = member.status === "alive" && verdict === "It is alive." ? [] : commands(name, verdict)
+  const lines = verdict === "It is alive." ? [] : commands(name, verdict)
   box.replaceChildren(
     make(
       "div",

@@ -61,7 +61,9 @@ function open(box) {
     open(box)
   }
   const more = []
-  if (ill.length > failing) more.push(make("button", { onclick }, `Show all ${ill.length} that fail`))
+  if (ill.length > failing) {
+    more.push(make("button", { onclick }, `Show all ${ill.length} that fail`))
+  }
   if (box.chosen && well.length > passing) {
     more.push(make("p", {}, `and ${count(well.length - passing, "more instance")} that work`))
   }

@@ -90,7 +90,7 @@ class Door:
             await asyncio.wait(self._greeted)
 
     def _take(self, client: socket.socket) -> None:
-        if self._is_full() and not self._make_room():
+        if self.is_full() and not self._make_room():
             client.close()
             count, files = len(self._clients) + len(self._greeted), files_max()
             if count < self._most:
@@ -103,7 +103,8 @@ class Door:
         self._greeted.add(task)
         task.add_done_callback(self._greeted.discard)
 
-    def _is_full(self) -> bool:
+    def is_full(self) -> bool:
+        """Whether a further client finds no room."""
         # With TLS a closed transport still has its buffers, of 256 KB.
         self._clients = {each for each in self._clients if not each.is_closing()}
         return len(self._clients) + len(self._greeted) >= min(self._most, files_max() // 2)

@@ -52,6 +52,7 @@ class HTTP(Served["Server"]):
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         async with super().running():
+            self.context.crowded = self.server.is_full
             if self.context.own.log_format == "text":
                 with suppress(OSError):  # a full disk
                     print(f"page: {self.server.url}/ui", file=sys.stderr, flush=True)

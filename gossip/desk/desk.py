@@ -31,6 +31,7 @@ class Desk:
         reloaded: whether they could be used then.
         certificates: the one that HTTP uses, and those of its issuers.
         written: files and folders that are written beside those of the node.
+        crowded: whether HTTP closes further clients.
     """
 
     member: gossip.Memberlist
@@ -42,6 +43,7 @@ class Desk:
     reloaded: bool = True
     certificates: Sequence[Certificate] = ()
     written: Collection[str | PurePath | None] = ()
+    crowded: Callable[[], bool] = bool
 
     def check_joined(self) -> None:
         """Raises StateError until the node has heard from its pool: "there is none" would be

@@ -153,6 +153,8 @@ def noticed(found: Checkup) -> Iterator[Finding]:
         elif problem.code == "files":
             text = f"{problem.text}; raise `ulimit -n`, or LimitNOFILE in the unit of systemd"
             yield Finding("files", text, level="WARN")
+        elif problem.code == "clients":
+            yield Finding("files", f"{problem.text}: see who they are with `ss -tp`")
         elif problem.code == "disk":
             yield Finding("disk", f"{problem.where}: {problem.text}; make room, or mend the disk")
         elif problem.code == "key-file":

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import time
 from collections.abc import Sequence
 
 import gossip
@@ -36,8 +37,13 @@ async def examine(desk: Desk, names: Sequence[str]) -> Checkup:
         health=node.stats().health_score,
         packet_size=node.config.udp_buffer_size,
         paths=tuple(await _ways(node, peers)) if peers else (),
-        problems=(*await problems(node), *await files.problems(desk)),
+        problems=(*await problems(node), *await files.problems(desk), *_of_clients(desk)),
     )
+
+
+def _of_clients(desk: Desk) -> list[gossip.Problem]:
+    text = "HTTP has as many clients as it takes, and closes further ones"
+    return [gossip.Problem(time.time(), "clients", "", text)] if desk.crowded() else []
 
 
 async def _ways(node: gossip.Node, peers: Sequence[gossip.Member]) -> list[Path]:

@@ -91,7 +91,8 @@ class Checkup(Plain):
         paths: the ways to others.
         problems: what the node has noticed by itself within the last hour, and what is wrong
             around it: `keys` (no majority), `members` (some failed), `files` (too many are
-            open), `disk`, `key-file` and `cert` (its files), `over` (a problem that is no more).
+            open), `clients` (HTTP takes no more), `disk`, `key-file` and `cert` (its files),
+            `over` (a problem that is no more).
     """
 
     name: str

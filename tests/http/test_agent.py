@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 import signal
 import socket
@@ -12,10 +13,13 @@ from urllib.parse import urlsplit
 import pytest
 
 import gossip
+from gossip.agent.config.definitions import Defined
 from gossip.agent.config.sources import gather
 from gossip.agent.parts import Context
+from gossip.agent.services import Catalogue
 from gossip.agent.settings import Own
 from gossip.agent.table import BESIDE, made, running
+from gossip.desk.questions import doctor
 from gossip.members import split_host_port
 from tests.io.test_command_agent import PATIENCE, Agent, agent
 
@@ -216,3 +220,33 @@ async def test_it_needs_the_state_of_the_pool_and_aiohttp(monkeypatch) -> None:
     async with node("a") as own:
         with pytest.raises(gossip.ConfigError, match="pip install aiohttp"):
             made(BESIDE, Context(own, Own(http="127.0.0.1:0")))
+
+
+async def test_a_reload_takes_over_a_check_of_the_files_that_has_changed(tmp_path) -> None:
+    def defined(notes: str) -> Defined:
+        check = {"name": "disk", "ttl": "1h", "notes": notes}
+        (tmp_path / "a.json").write_text(json.dumps({"check": check}))
+        return gather({}, folders=[str(tmp_path)], environment={}).defined
+
+    async with node("a") as own:
+        context = Context(own, Own(), defined("old"))
+        part = Catalogue(context)
+        async with part.running():
+            context.defined = defined("new")
+            await part.apply()
+            assert context.catalogue.own_checks["disk"].notes == "new"
+
+
+async def test_the_doctor_says_when_http_takes_no_more_clients(monkeypatch) -> None:
+    monkeypatch.setattr("gossip.servers.http.connections.CONNECTIONS_MAX", 1)
+    async with node("a") as own:
+        context = Context(own, Own(http="127.0.0.1:0"))
+        async with running(made(BESIDE, context)):
+            assert (await doctor(context))["findings"] == []
+            address = context.servers["http"].address
+            reader, writer = await asyncio.open_connection(*address)
+            writer.write(f"GET /ui/stream HTTP/1.1\r\nHost: {address}\r\n\r\n".encode())
+            await reader.readline()
+            [found] = (await doctor(context))["findings"]
+            writer.close()
+    assert (found["level"], "closes further ones" in found["text"]) == ("FAIL", True)

@@ -164,6 +164,9 @@ class Listener(web.Server):
         await self._door.close()
         await self._runner.cleanup()
 
+    def is_full(self) -> bool:
+        return self._door.is_full()
+
     def __call__(self) -> web.RequestHandler:
         made = Connection(
             self,

@@ -138,6 +138,10 @@ class Server(Closing):
         """How many answers it gave, by the first digit of their status, as `2xx`."""
         return {} if self._listener is None else self._listener.answers
 
+    def is_full(self) -> bool:
+        """Whether it has so many clients that it closes further ones."""
+        return self._listener is not None and self._listener.is_full()
+
     def take(self, token: str, read_token: str) -> None:
         """From now on clients must send these tokens. Raises ArgumentError if there was one at the
         start and now is none, or the other way round."""

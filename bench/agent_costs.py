@@ -77,7 +77,7 @@ def agent(services: Sequence[Mapping[str, object]] = ()) -> Iterator[Agent]:
         folder = stack.enter_context(tempfile.TemporaryDirectory())
         Path(folder, "services.json").write_text(json.dumps({"services": services}))
         places = [f"--{name}=127.0.0.1:0" for name in ("bind", "http", "dns", "rpc-addr")]
-        command = [sys.executable, "-m", "gossip", "agent", "--name=a", "--log-level=info"]
+        command = [sys.executable, "-Pm", "gossip", "agent", "--name=a", "--log-level=info"]
         process = stack.enter_context(
             subprocess.Popen(
                 [*command, *places, f"--config-dir={folder}"],

@@ -29,7 +29,7 @@ _NEED_STATE = {"dns", "http", "raft", "wan"}
 _GUARDS = {"http_token_file", "http_read_token_file", "http_service_token_file", "identity"}
 _USUAL = {"http": "127.0.0.1:8500", "dns": "127.0.0.1:8600", "rpc_addr": "127.0.0.1:7373"}
 """What an agent serves if nothing else is said."""
-_NEED_A_NODE = {"coalesce", "event_handlers", "handler_timeout"} | _NEED_STATE
+_NEED_A_NODE = {"coalesce", "event_handlers", "handler_timeout", "tags_file"} | _NEED_STATE
 
 
 @dataclass(frozen=True, slots=True)

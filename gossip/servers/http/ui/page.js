@@ -43,9 +43,9 @@ function show() {
   if (view === "calls") showCalls(filter)
   else hideCalls()
   if (!pool.agent) return
-  if (view === "members") showMembers(filter, open)
-  if (view === "now") {
-    showNow(filter)
+  if (view === "now") showNow(filter, soon)
+  if (view === "members") {
+    showMembers(filter, open)
     if (pool.moved) drawMap()
     pool.moved = false
   }

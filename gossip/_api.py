@@ -39,11 +39,13 @@ from gossip.events import EventsLost as EventsLost
 from gossip.events import Isolated as Isolated
 from gossip.events import IsolationEnded as IsolationEnded
 from gossip.events import LoopLagged as LoopLagged
+from gossip.events import MemberAnswers as MemberAnswers
 from gossip.events import MemberFailed as MemberFailed
 from gossip.events import MemberJoined as MemberJoined
 from gossip.events import MemberLeft as MemberLeft
 from gossip.events import MemberReaped as MemberReaped
 from gossip.events import MemberRefuted as MemberRefuted
+from gossip.events import MemberSilent as MemberSilent
 from gossip.events import MembersSnapshot as MembersSnapshot
 from gossip.events import MemberSuspected as MemberSuspected
 from gossip.events import MemberUpdated as MemberUpdated

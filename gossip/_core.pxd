@@ -94,6 +94,9 @@ cdef enum ToldKind:      # the events about members come first; the rest has nam
     TOLD_LEFT
     TOLD_CONFLICT
     TOLD_OTHER
+    TOLD_SILENT
+    TOLD_ANSWERS
+    TOLD_KINDS
 
 cdef enum SerfTold:      # the events of Serf's layer: those that it shares with memberlist, plus 1
     TOLD_SERF_JOINED = 1

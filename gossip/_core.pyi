@@ -476,11 +476,13 @@ class Serf:
         timeout_ns: int = 0,
         awaited: Sequence[bytes] | None = None,
         acks_answer: bool = False,
+        patient: bool = False,
     ) -> tuple[int, int, int]:
         """Asks all members that match. Returns the id, the Lamport time and the deadline in ns.
 
         The query ends early when all of `awaited` have answered or are gone; by default these are
-        `nodes`, or every member. With `acks_answer` an ack counts as an answer. Raises ValueError
+        `nodes`, or every member. Once one has answered, only a `patient` query waits for silent
+        ones. With `acks_answer` an ack counts as an answer. Raises ValueError
         if the query is too long, RuntimeError if too many are running (Serf §11).
         """
 

@@ -58,11 +58,13 @@ include "core/inspect/structures.pxi"   # Python classes around the layers above
 include "core/swim/events.pxi"            # events for the user, stored until the driver takes them
 include "core/swim/crashes/state.pxi"     # what crash detection remembers
 include "core/swim/moves/state.pxi"       # what is remembered about names at two addresses
+include "core/swim/silence/state.pxi"     # what is remembered to find silent members
 include "core/swim/node.pxi"              # the state of one node, and what all parts use
 include "core/swim/sending.pxi"           # puts packets into the out batch
 include "core/swim/queues.pxi"            # the broadcast queues of a node
 include "core/swim/features.pxi"          # what the features hear, and in which order
 include "core/swim/hearing.pxi"           # notices when no other node answers
+include "core/swim/neighbours.pxi"        # the members that this node keeps an eye on
 include "core/swim/blocked.pxi"           # a node that cannot send, for the simulator
 include "core/swim/admission.pxi"         # which claims are accepted for judgement
 include "core/swim/healing/heal.pxi"      # remembers failed members, and notices who came back
@@ -87,6 +89,12 @@ include "core/swim/path.pxi"              # how large the packets to a member ma
 include "core/swim/probe.pxi"             # failure detection, and pings for the probes of others
 include "core/swim/crashes/refusals.pxi"  # what follows a refused datagram or connection
 include "core/swim/crashes/watch.pxi"     # whom this node watches, and what if it ends
+include "core/swim/silence/cases.pxi"     # who is silent or was lately; how patient this node is
+include "core/swim/silence/pulses.pxi"    # hears from its neighbours several times a second
+include "core/swim/silence/news.pxi"      # tells the pool who is silent, and who answers again
+include "core/swim/silence/verdicts.pxi"  # a member's silence begins and ends
+include "core/swim/silence/inquiry.pxi"   # finds out whether a member is silent
+include "core/swim/silence/helping.pxi"   # pings a member for the inquiry of another node
 include "core/swim/moves/former_run.pxi"  # a process restarts at another address
 include "core/swim/requests.pxi"          # the user's requests: join, leave, ping, send, ...
 include "core/swim/moves/moving.pxi"      # this node gets another address

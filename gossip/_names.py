@@ -19,7 +19,7 @@ MODULES = {
             "Event EventsLost Isolated IsolationEnded LoopLagged MemberFailed MemberJoined "
             "MemberLeft MemberReaped MemberRefuted MembersSnapshot MemberSuspected MemberUpdated "
             "MessageReceived NameConflict PartitionHealed PingCompleted PoolJoined QueryReceived "
-            "StateReceived SuspicionConfirmed UserEvent"
+            "MemberAnswers MemberSilent StateReceived SuspicionConfirmed UserEvent"
         ),
         "evidence": "Evidence Fact Problem Testimony",
         "keyring": "Keyring",

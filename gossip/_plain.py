@@ -15,6 +15,9 @@ class Plain:
     _left_out: ClassVar[frozenset[str]] = frozenset()
     """Fields that say nothing to another process: times of the monotonic clock, functions."""
 
+    _only_if_true: ClassVar[frozenset[str]] = frozenset()
+    """Fields that mark a rare state."""
+
     def as_dict(self) -> dict[str, Any]:
         """The fields for JSON.
 
@@ -22,7 +25,12 @@ class Plain:
         Fields that mean nothing outside this process are left out.
         """
         names = (field.name for field in fields(self))  # type: ignore[arg-type]
-        return {name: plain(getattr(self, name)) for name in names if name not in self._left_out}
+        return {
+            name: plain(getattr(self, name))
+            for name in names
+            if name not in self._left_out
+            and (name not in self._only_if_true or getattr(self, name))
+        }
 
 
 def plain(value: object) -> Any:

@@ -21,6 +21,7 @@ from gossip._core cimport (
     MEMBER_SUSPECT,
     TOLD_FAILED,
     TOLD_JOINED,
+    TOLD_KINDS,
     TOLD_LEFT,
     TOLD_CONFIRMED,
     SERF_STATUS_ALIVE,

@@ -17,11 +17,13 @@ from gossip.events import (
     Event,
     Isolated,
     IsolationEnded,
+    MemberAnswers,
     MemberFailed,
     MemberJoined,
     MemberLeft,
     MemberReaped,
     MemberRefuted,
+    MemberSilent,
     MemberSuspected,
     MemberUpdated,
     MessageReceived,
@@ -33,17 +35,17 @@ from gossip.events import (
 )
 from gossip.members import Address, EncodedTags, Member, Status, decode_name
 
-MemberRow: TypeAlias = tuple[bytes, bytes, int, bytes, bytes, int, int, int]
+MemberRow: TypeAlias = tuple[bytes, bytes, int, bytes, bytes, int, int, int, bool]
 """Name, address (4 or 16 bytes), port, metadata, six version bytes, state (0 alive, 1 suspect,
 2 dead, 3 left, 4 waits for accept_member, 5 refused by it, 6 a Serf member that is about to leave),
-incarnation, time of the last change of state in ns."""
+incarnation, time of the last change of state in ns, whether it is silent."""
 
 PublicEvent: TypeAlias = (
-    tuple[Literal["joined", "refuted", "left", "reaped"], MemberRow]
+    tuple[Literal["joined", "refuted", "answers", "left", "reaped"], MemberRow]
     # the member; of one with Serf's layer its former metadata if nothing else has changed, or empty
     | tuple[Literal["updated"], MemberRow, bytes]
     # the member, the name of its accuser
-    | tuple[Literal["suspected", "confirmed"], MemberRow, bytes]
+    | tuple[Literal["suspected", "confirmed", "silent"], MemberRow, bytes]
     # the member, the name of its accuser, confirmations, ns under suspicion, the cause if known
     | tuple[Literal["failed"], MemberRow, bytes, int, int, Literal["crashed", "silent"] | None]
     # the member, the other's address, port and metadata
@@ -153,7 +155,7 @@ def packed(address: Address) -> bytes:
 
 
 def member_of(row: MemberRow, tags: Mapping[str, str] | None = None) -> Member:
-    name, ip, port, meta, versions, state, incarnation, since_ns = row
+    name, ip, port, meta, versions, state, incarnation, since_ns, silent = row
     return Member(
         decode_name(name),
         Address.from_bytes(ip, port),
@@ -163,6 +165,7 @@ def member_of(row: MemberRow, tags: Mapping[str, str] | None = None) -> Member:
         tuple(versions),
         since_ns / 1e9,
         {} if tags is None else tags,
+        silent,
     )
 
 
@@ -195,6 +198,10 @@ def event_of(
             return MemberJoined(member_of(row))
         case ("updated", row, _):
             return MemberUpdated(member_of(row))
+        case ("silent", row, by):
+            return MemberSilent(member_of(row), decode_name(by))
+        case ("answers", row):
+            return MemberAnswers(member_of(row))
         case ("suspected", row, by):
             return MemberSuspected(member_of(row), decode_name(by))
         case ("confirmed", row, by):

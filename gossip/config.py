@@ -31,6 +31,9 @@ YEAR = 365 * DAY
 APP_STALL_LEAST = 0.1
 APP_STALL_DEFAULT = 60.0
 
+SILENCE_PART = 0.4  # of `probe_timeout`, so that a pool on slow links is more patient, too
+SILENCE_LEAST = 0.08
+
 
 class Tuning(TypedDict, total=False):
     """The settings of `Config` that tune the protocol; they are described there."""
@@ -71,6 +74,7 @@ class Tuning(TypedDict, total=False):
     heal_interval: float
     heal_time: float
     crash_evidence: bool
+    silence_timeout: float | None
     aead: AeadChoice
     driver: DriverChoice
     loop_lag_bound: float
@@ -354,6 +358,13 @@ class Config:
         "mark a crashed process as failed within a tenth of a second, since its system refuses "
         "packets and connections. Each node keeps about six idle connections",
     ] = True
+    silence_timeout: Annotated[
+        float | None,
+        Seconds(0, HOUR, core=False, optional=True),
+        "a member that answers nobody for this long is `silent`, and gets no work until it "
+        "answers. Costs 3.4 packets a second. None: two fifths of `probe_timeout`, but at least "
+        "0.08 s; 0: members are never silent",
+    ] = None
 
     aead: Annotated[
         AeadChoice,
@@ -485,4 +496,8 @@ class Config:
         """The settings that the core needs: durations in nanoseconds, switches as 0 or 1."""
         settings = _settings.for_the_core(self, _settings.declared(Config))
         settings["ask_accept_member"] = int(self.accept_member is not None)
+        silence = self.silence_timeout
+        if silence is None:
+            silence = max(SILENCE_PART * self.probe_timeout, SILENCE_LEAST)
+        settings["silence_timeout_ns"] = round(silence * 1_000_000_000)
         return settings

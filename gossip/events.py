@@ -85,6 +85,28 @@ class InternalUpdate(MemberUpdated):
 
 
 @dataclass(frozen=True, slots=True)
+class MemberSilent(EventBase):
+    """A member answers nobody just now: its machine may be gone, or its process stands still.
+
+    Send it no work, but move no data yet. `MemberAnswers` follows, or seconds later `MemberFailed`.
+
+    Attributes:
+        member: the silent member.
+        by: the name of the node that found it out.
+    """
+
+    member: Member
+    by: str
+
+
+@dataclass(frozen=True, slots=True)
+class MemberAnswers(EventBase):
+    """A silent member answers again."""
+
+    member: Member
+
+
+@dataclass(frozen=True, slots=True)
 class MemberSuspected(EventBase):
     """A member did not answer. It is marked as failed unless it proves in time that it is alive.
 
@@ -399,6 +421,8 @@ Event: TypeAlias = (
     | MemberJoined
     | PoolJoined
     | MemberUpdated
+    | MemberSilent
+    | MemberAnswers
     | MemberSuspected
     | SuspicionConfirmed
     | MemberRefuted

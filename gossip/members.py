@@ -110,6 +110,8 @@ class Member(Plain):
             of the application's protocol (protocol §11).
         since: when the status last changed, in seconds of `time.monotonic()`.
         tags: the tags of a `Node`; empty for a `Memberlist`. A new dictionary each time.
+        silent: whether it answers nobody just now, so that it should get no work. Its status stays
+            as it is; see `MemberSilent`.
     """
 
     name: str
@@ -120,8 +122,10 @@ class Member(Plain):
     versions: tuple[int, ...] = _NO_VERSIONS
     since: float = 0.0
     tags: Mapping[str, str] = field(default_factory=dict, hash=False)
+    silent: bool = False
 
     _left_out: ClassVar[frozenset[str]] = frozenset({"since"})
+    _only_if_true: ClassVar[frozenset[str]] = frozenset({"silent"})
     __pydantic_serializer__ = Encoded()  # without a type: dataclass reads what has one
 
     @classmethod
@@ -137,7 +141,7 @@ class Member(Plain):
         """The member for JSON.
 
         Bytes that are text become that text, others `{"$hex": "ff80"}`. The address is "host:port".
-        `since` is left out, and so is `meta` if it only has the tags.
+        `since` is left out, and so is `meta` if it only has the tags, and `silent` if it is false.
         """
         fields = Plain.as_dict(self)
         if self._meta_is_tags:
@@ -147,6 +151,8 @@ class Member(Plain):
     def __repr__(self) -> str:
         """What a reader of a printed event looks for. The metadata of a `Node` are its tags."""
         told = f"name={self.name!r}, address='{self.address}', status='{self.status}'"
+        if self.silent:
+            told += ", silent=True"
         if self.tags:
             told += f", tags={dict(self.tags)!r}"
         elif self.meta and not self._meta_is_tags:

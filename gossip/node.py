@@ -273,7 +273,8 @@ class Node(Memberlist):
             **exactly: ask only members with these tags, such as `role="web"`: those that `alive`
                 lists.
 
-        The query `_serf_ping` with `ack=True` only tests who can be reached.
+        Once a member has answered, the query does not wait for silent ones, unless `nodes` names
+        them. The query `_serf_ping` with `ack=True` only tests who can be reached.
 
         Raises:
             ArgumentError: the query is too long.

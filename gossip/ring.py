@@ -19,11 +19,13 @@ from gossip.errors import ArgumentError, ClosedError, UnknownMemberError, WrongT
 from gossip.events import (
     Event,
     InternalUpdate,
+    MemberAnswers,
     MemberFailed,
     MemberJoined,
     MemberLeft,
     MemberReaped,
     MemberRefuted,
+    MemberSilent,
     MemberSuspected,
     MemberUpdated,
 )
@@ -76,7 +78,7 @@ class Ring(Generic[N]):
 
     Each node computes this from its own member list, without asking anybody. Members with the same
     list name the same owner, on every platform. When a member comes or goes, only the keys that it
-    gets or had move. A suspected member keeps its keys.
+    gets or had move. A silent or suspected member keeps its keys.
 
     **This is no lock: two members can own a key at the same time**, for moments after a member
     came, crashed or left, and for as long as the pool is partitioned. If a value must not be
@@ -110,16 +112,26 @@ class Ring(Generic[N]):
         """The members on the ring, sorted by name."""
         return self._now().members
 
-    def owner(self, key: str | bytes) -> Member:
+    def owner(self, key: str | bytes, *, answering: bool = False) -> Member:
         """The member that owns a key.
+
+        Args:
+            key: the key.
+            answering: while the owner is silent, the next in line that is not, if there is one.
+                Good for a cache. The key has not moved: `fence` and `changes` ignore silence.
 
         Raises:
             UnknownMemberError: no member is on the ring.
         """
         data = _data(key)
         if len(data) > KEPT_KEY_BYTES_MAX:
-            return self._present(self._owner(data))
-        return self._present(self._owners.get(data, self._owner, data))
+            owner = self._present(self._owner(data))
+        else:
+            owner = self._present(self._owners.get(data, self._owner, data))
+        if answering and owner.silent:
+            line = self.replicas(data, len(self.members()))
+            return next((member for member in line if not member.silent), owner)
+        return owner
 
     def replicas(self, key: str | bytes, n: int) -> list[Member]:
         """The owner of a key and the next in line: `n` members, or all if there are fewer."""
@@ -335,6 +347,9 @@ class _Living:
             case MemberJoined(member):
                 self._come(member)
             case MemberSuspected(member) | MemberRefuted(member) | InternalUpdate(member):
+                self.members[member.name] = member
+                return
+            case MemberSilent(member) | MemberAnswers(member) if member.name in self.members:
                 self.members[member.name] = member
                 return
             case MemberUpdated(member):

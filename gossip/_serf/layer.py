@@ -32,6 +32,8 @@ from gossip.errors import ArgumentError, ConfigError, QueueFullError, StateError
 from gossip.events import (
     Event,
     InternalUpdate,
+    MemberAnswers,
+    MemberJoined,
     QueryReceived,
     UserEvent,
 )
@@ -98,6 +100,7 @@ class Layer(ABC, Generic[Q]):
         self.flapped = 0
         self.messages_unknown = 0
         self._internal: dict[str, str] = {}
+        self._silent: set[str] = set()  # as far as users were told, if events are coalesced
         try:
             self.meta = self.set_tags(config.tags)
         except ArgumentError as error:
@@ -218,6 +221,12 @@ class Layer(ABC, Generic[Q]):
                 self.updated_inside(InternalUpdate(self.member_of(row)))
             case ("joined" | "updated" | "failed" | "left" | "reaped", row, *_):
                 self._take_member(told[0], decode_name(row[0]), event_of(told, self.member_of))
+            case ("silent", row, _) if self.config.coalesce_period:
+                self._silent.add(decode_name(row[0]))
+                return told
+            case ("answers", row):
+                self._silent.discard(decode_name(row[0]))
+                return told
             case ("flapped", _):
                 self.flapped += 1
             case ("user_event", ltime, name, payload, coalesce):
@@ -282,6 +291,10 @@ class Layer(ABC, Generic[Q]):
     def _take_member(self, kind: str, name: str, event: Event) -> None:
         if kind == "reaped":
             self.places.forget(name)
+        if name in self._silent and kind in ("joined", "reaped"):
+            self._silent.remove(name)
+            if isinstance(event, MemberJoined):  # its failure and this join may cancel out
+                self.publish(MemberAnswers(event.member))
         self.recorded(event)
         self.coalescer.member(kind, name, event)
 
@@ -411,6 +424,7 @@ class Layer(ABC, Generic[Q]):
             timeout_ns=0 if call.timeout is None else round(call.timeout * 1e9),
             awaited=awaited,
             acks_answer=call.acks_answer,
+            patient=bool(call.nodes) or call.name.startswith(INTERNAL),
         )
         query = self.queries.begin(call.name, number, ltime, deadline_ns / 1e9, members)
         self.entered()

@@ -14,7 +14,7 @@ from gossip.errors import ConfigError
 
 # Kinds of log records that say what an event says: the agent prints all events.
 OF_MEMBERS = {"joined", "updated", "suspected", "refuted", "failed", "left", "conflict"}
-TOLD_AS_EVENTS = OF_MEMBERS | {"healed", "isolated", "reached", "lagged"}
+TOLD_AS_EVENTS = OF_MEMBERS | {"healed", "isolated", "reached", "lagged", "silent", "answers"}
 
 
 def log_to_stderr(level: str = "warning", form: str = "text") -> logging.Handler:

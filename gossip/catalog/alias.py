@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 
 from gossip.catalog.finding import Finding
 from gossip.catalog.kinds import Alias
@@ -24,7 +25,8 @@ async def follow(services: Finding, kind: Alias, report: Callable[[Health, str],
 
 
 def _found(catalog: Catalog, node: str, service: str) -> tuple[Health, str]:
-    """Aliases do not count: two that stand for each other would change for ever."""
+    """Aliases do not count: two that stand for each other would change for ever. Nor does
+    silence, which may be over before the pool has heard of this check's change."""
     host = catalog.host(node)
     if host is None:
         return Health.CRITICAL, f"there is no node {node}"
@@ -32,7 +34,7 @@ def _found(catalog: Catalog, node: str, service: str) -> tuple[Health, str]:
         return Health.CRITICAL, f"there is no service {service} on {node}"
     checks = [
         check
-        for check in catalog.checks_on(host)
+        for check in catalog.checks_on(replace(host, silent=False))
         if check.service_id in ("", service) and check.type != Alias.type
     ]
     status = worst(checks)

@@ -61,6 +61,7 @@ class Finding:
             name: the name of the service, in any case.
             tag: only instances with this tag.
             passing: only instances of which every check is passing, those of the node included.
+                Instances on silent nodes are left out, unless no other one is passing.
         """
         question = name, tag, passing
         return self._kept.get(question, answer, self, question).copy()
@@ -186,6 +187,7 @@ class Finding:
     def _delay(self, catalog: Catalog, event: gossip.MemberFailed, seconds: float) -> None:
         name = event.member.name
         self._forget_failure(name)
+        self._learn(catalog, gossip.MemberAnswers(event.member))  # its silence is explained
         timer = asyncio.get_running_loop().call_later(seconds, self._learn, catalog, event)
         self._failures[name] = _Failure(event, timer)
 

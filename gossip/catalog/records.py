@@ -9,7 +9,7 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Any, TypeVar
+from typing import Any, ClassVar, TypeVar
 
 from gossip._plain import Plain
 from gossip.errors import ArgumentError
@@ -94,6 +94,7 @@ class Check(Plain):
 # What the pool says of a node, as Consul does.
 _ALIVE = Check("serfHealth", "Serf Health Status", Health.PASSING, "Agent alive and reachable")
 _FAILED = replace(_ALIVE, status=Health.CRITICAL, output="Agent not live or unreachable")
+_SILENT = replace(_FAILED, output="Agent does not answer")
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,6 +107,7 @@ class Host(Plain):
         port: its port for gossip; 0 if it is no member, but was registered by others.
         meta: its tags.
         failed: whether it is marked as failed.
+        silent: whether it answers nobody just now.
     """
 
     name: str
@@ -113,16 +115,20 @@ class Host(Plain):
     port: int = 0
     meta: Mapping[str, str] = field(default_factory=dict, hash=False)
     failed: bool = False
+    silent: bool = False
+
+    _only_if_true: ClassVar[frozenset[str]] = frozenset({"silent"})
 
     @classmethod
     def of(cls, member: Member) -> Host:
         failed = member.status is Status.FAILED
-        return cls(member.name, *member.address, dict(member.tags), failed)
+        return cls(member.name, *member.address, dict(member.tags), failed, member.silent)
 
     @property
     def own_checks(self) -> tuple[Check, ...]:
         """The check that the pool itself makes, of a member."""
-        return (_FAILED if self.failed else _ALIVE,) if self.port else ()
+        check = _FAILED if self.failed else _SILENT if self.silent else _ALIVE
+        return (check,) if self.port else ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,6 +184,20 @@ class Instance(Plain):
     def status(self) -> Health:
         """The worst of its checks."""
         return worst(self.checks)
+
+
+def unless_alone(instances: list[Instance], *usable: Health) -> list[Instance]:
+    """Silence counts against instances only while another one has a `usable` status. Otherwise the
+    check of their nodes passes: an instance that may only stand still is better than none.
+    """
+    if not any(each.host.silent for each in instances) or any(
+        each.status in usable for each in instances
+    ):
+        return instances
+    return [
+        replace(each, checks=(_ALIVE, *each.checks[1:])) if each.host.silent else each
+        for each in instances
+    ]
 
 
 def worst(checks: Sequence[Check]) -> Health:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, MutableMapping
+from dataclasses import replace
 from typing import Any, TypeAlias
 
 from gossip.catalog.records import (
@@ -20,13 +21,16 @@ from gossip.catalog.records import (
     read_check,
     read_host,
     read_service,
+    unless_alone,
 )
 from gossip.events import (
     Event,
+    MemberAnswers,
     MemberFailed,
     MemberJoined,
     MemberLeft,
     MemberReaped,
+    MemberSilent,
     MembersSnapshot,
     MemberUpdated,
 )
@@ -41,7 +45,10 @@ SERVICES: Topic = ("services", "")
 CHECKS: Topic = ("checks", "")
 ANYTHING: Topic = ("anything", "")
 
-MEMBER_EVENTS = (MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped)
+MEMBER_EVENTS = (
+    *(MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped),
+    *(MemberSilent, MemberAnswers),
+)
 
 
 def of_service(name: str) -> Topic:
@@ -88,21 +95,23 @@ class Catalog:
         return {name: index for (each, name), index in self._indexes.items() if each == kind}
 
     def find(self, name: str, *, tag: str | None = None, passing: bool = False) -> list[Instance]:
-        """The instances of a service, sorted by node and id."""
+        """The instances of a service, sorted by node and id. Those on silent nodes are critical,
+        unless no other one is passing."""
+        tagged = [each for each in self.instances(name) if tag is None or tag in each.tags]
+        found = unless_alone(tagged, Health.PASSING)
+        return [each for each in found if each.status is Health.PASSING] if passing else found
+
+    def instances(self, name: str) -> tuple[Instance, ...]:
+        """The same for callers that choose by themselves, and then call `unless_alone`."""
         topic = of_service(name)
         found = self._found.get(topic)
         if found is None:
             if topic not in self._places:
-                return []  # not cached, as clients can ask for any name
+                return ()  # not cached, as clients can ask for any name
             places = sorted(self._places[topic])
             made = (self._instance(*place) for place in places)
             found = self._found[topic] = tuple(each for each in made if each is not None)
-        return [
-            each
-            for each in found
-            if (tag is None or tag in each.tags)
-            and not (passing and each.status is not Health.PASSING)
-        ]
+        return found
 
     def services(self) -> dict[str, list[str]]:
         """The names of all services, each with all tags of its instances."""
@@ -195,6 +204,10 @@ class Catalog:
                 self._lose(member.name)
             case MemberJoined(member) | MemberUpdated(member) | MemberFailed(member):
                 self._see(member)
+            case MemberSilent(member) | MemberAnswers(member):
+                host = self._hosts.get(member.name)
+                if host is not None and host.port and not host.failed:
+                    self._place(replace(host, silent=isinstance(event, MemberSilent)))
 
     def _take(
         self,

@@ -14,12 +14,12 @@ from gossip.cli import options
 from gossip.cli.asking import ask, duration, milliseconds, pairs, pattern
 from gossip.cli.output import Output, output
 from gossip.cli.seeds import at_seed, need_seed
-from gossip.desk.reports import row_of
+from gossip.desk.reports import row_of, shown_status
 from gossip.errors import RequestError
 from gossip.members import Member
 from gossip.rpc import Client, PoolMember
 
-ORDER = ("failed", "suspect", "leaving", "alive", "left")
+ORDER = ("failed", "suspect", "silent", "leaving", "alive", "left")
 
 
 @click.command("members")
@@ -69,11 +69,11 @@ def command(
     found = [
         row
         for row in pool
-        if (not statuses or row.member.status in statuses)
+        if (not statuses or {row.member.status, status_of(row.member)} & {*statuses})
         and (named is None or named.fullmatch(row.member.name))
         and all(wanted.fullmatch(row.member.tags.get(each, "")) for each, wanted in tags.items())
     ]
-    found.sort(key=lambda row: (ORDER.index(row.member.status), row.member.name))
+    found.sort(key=lambda row: (ORDER.index(status_of(row.member)), row.member.name))
     if out.as_json:
         out.json({"members": [row_of(row) for row in found]})
         return
@@ -102,7 +102,7 @@ def show(rows: Sequence[PoolMember], out: Output, *, ours: bool) -> None:
         ("NAME", "ADDRESS", "STATUS", "SINCE", "RTT", "TAGS"),
         [
             (
-                *(row.member.name, row.member.address, row.member.status),
+                *(row.member.name, row.member.address, status_of(row.member)),
                 *(duration(row.age or 0), milliseconds(row.rtt), told(row.member.tags)),
             )
             for row in rows
@@ -111,13 +111,17 @@ def show(rows: Sequence[PoolMember], out: Output, *, ours: bool) -> None:
     )
 
 
+def status_of(member: Member) -> str:
+    return shown_status(member.status, silent=member.silent)
+
+
 def told(tags: Any) -> str:
     return " ".join(f"{name}={text}" for name, text in sorted(tags.items()))
 
 
 def summary(rows: Sequence[PoolMember], *, whole: bool) -> str:
     """How many members have each status. whole: whether suspects are among them."""
-    counts = Counter(str(row.member.status) for row in rows)
+    counts = Counter(status_of(row.member) for row in rows)
     by_status = ", ".join(f"{count} {status}" for status, count in sorted(counts.items()))
     text = counted(len(rows), "member") + (f": {by_status}" if by_status else "")
     return text if whole else f"{text}. A serf agent knows no suspects and no times"

@@ -14,6 +14,7 @@ from gossip.cli.asking import ask
 from gossip.cli.output import Output, output
 from gossip.cli.signals import on_reader_gone
 from gossip.desk.lines import line_of
+from gossip.errors import RequestError
 from gossip.rpc import AgentEvent, AgentQuery, Client, Stream
 
 KINDS = (
@@ -43,7 +44,7 @@ def command(rpc: options.Rpc, out: Output, wanted: str, level: str | None) -> No
         on_reader_gone(task.cancel)
         ours = not wanted and await client.version() is not None
         events: Stream[Any] = (
-            await client.watch(*KINDS) if ours else await client.events(*wanted.split(","))
+            await watch_all(client) if ours else await client.events(*wanted.split(","))
         )
         printing = [print_events(events, out)]
         if level is not None:
@@ -61,6 +62,13 @@ async def print_events(events: Stream[Any], out: Output) -> None:
             out.json({"time": round(at, 3), **fields})
         else:
             out.line(f"{time.strftime('%H:%M:%S', time.localtime(at))} {line_of(fields)}")
+
+
+async def watch_all(client: Client) -> Stream[AgentEvent]:
+    try:
+        return await client.watch(*KINDS, "member_silent", "member_answers")
+    except RequestError:  # an agent of release 0.1 does not know these two
+        return await client.watch(*KINDS)
 
 
 def told_by(event: Any) -> tuple[float, dict[str, Any]]:

@@ -24,7 +24,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 # Only what needs attention has a colour. Members that left are dim.
 _STYLES: dict[str, dict[str, Any]] = {
     **{word: {"fg": "red"} for word in ("failed", "FAIL")},
-    **{word: {"fg": "yellow"} for word in ("suspect", "leaving", "WARN")},
+    **{word: {"fg": "yellow"} for word in ("suspect", "silent", "leaving", "WARN")},
     "left": {"dim": True},
 }
 

@@ -68,6 +68,7 @@ def _gauges(stats: gossip.Stats) -> Iterator[Metric]:
     text = "What waits to be gossiped."
     yield _labelled(GaugeMetricFamily, "queue_length", text, "queue", queues)
     for name, text, value in (
+        ("members_silent", "Members that answer nobody just now.", core["members_silent"]),
         ("health_score", "0 is healthy; higher when this node is slow.", stats.health_score),
         ("receive_buffer_bytes", "Receive buffer of the UDP socket.", stats.receive_buffer),
         ("loop_lag_seconds", "The most that the event loop was late.", stats.loop_lag_seconds),
@@ -97,6 +98,7 @@ def _counters(stats: gossip.Stats) -> Iterator[Metric]:
         yield _labelled(CounterMetricFamily, name, text, label, values)
     for name, text, value in (
         ("suspicions", "Members that were suspected.", core["suspicions"]),
+        ("silences", "Members that fell silent.", core["silences"]),
         ("refutations", "Times this node said that it lives.", core["refutations"]),
         ("streams_failed", "TCP streams that failed.", core["streams_failed"]),
         ("user_events", "User events of the pool.", serf.get("user_events", 0)),

@@ -109,6 +109,10 @@ def _told(event: Mapping[str, Any]) -> tuple[str, str]:
             return "met", f"{name}, the first other member"
         case "member_updated":
             return "updated", place_of(event["member"])
+        case "member_silent":
+            return "silent", f"{name}, says {event['by']}"
+        case "member_answers":
+            return "answers", name
         case "member_suspected":
             return "suspected", f"{name}, by {event['by']}"
         case "suspicion_confirmed":

@@ -103,6 +103,11 @@ class Checkup(Plain):
     problems: tuple[Problem, ...]
 
 
+def shown_status(status: str, *, silent: bool) -> str:
+    """A member's status for people: silence is worth more than "alive"."""
+    return "silent" if silent and status == "alive" else str(status)
+
+
 def row_of(row: PoolMember) -> dict[str, Any]:
     """A member with the keys of Serf's own command, and more if the agent is one of ours."""
     member, versions = row.member, row.member.versions
@@ -114,6 +119,8 @@ def row_of(row: PoolMember) -> dict[str, Any]:
         "status": str(member.status),
         "protocol": {"max": versions[4], "min": versions[3], "version": versions[5]},
     }
+    if member.silent:
+        fields["silent"] = True
     if row.age is not None:
         since = round(time.time() - row.age, 3)
         fields |= {"since": since, "rtt": row.rtt, "incarnation": member.incarnation}

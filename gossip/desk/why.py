@@ -153,6 +153,8 @@ def judge(name: str, why: Why, now: float, lost: str = "") -> str:
     elsewhere = [fact.detail for fact in why.facts if fact.kind == "elsewhere"]
     if elsewhere and status != "alive":
         return f"It runs, but {elsewhere[-1]}: set `advertise` there."
+    if status == "alive" and why.member is not None and why.member.member.silent:
+        return "It is silent: it answers nobody just now, and fails if that lasts."
     if status == "alive" and cut_off:
         return f"It runs, but UDP between it and {cut_off[-1]} fails: gossip doctor there."
     if status == "alive":

@@ -494,7 +494,8 @@ class Client(Closing):
 
 
 def _pool_member(record: Body) -> PoolMember:
-    member = replace(read_member(record), incarnation=record["Incarnation"])
+    silent = record.get("Silent", False)  # release 0.1 does not say it
+    member = replace(read_member(record), incarnation=record["Incarnation"], silent=silent)
     return PoolMember(member, record["Age"], record["Rtt"])
 
 

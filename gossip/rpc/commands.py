@@ -220,6 +220,7 @@ def _row(seen: PoolMember) -> Body:
     return member_record(seen.member) | {
         "Status": str(seen.member.status),
         "Incarnation": seen.member.incarnation,
+        "Silent": seen.member.silent,
         "Age": seen.age,
         "Rtt": seen.rtt,
     }

@@ -3,7 +3,7 @@
 
 PORT = 7946
 TOLD_NAMES = ("joined", "updated", "suspected", "confirmed", "refuted", "failed", "left",
-              "conflict", "other")
+              "conflict", "other", "silent", "answers")
 STATE_NAMES = ("alive", "suspect", "dead", "left")
 EPOCH_NS = 1_000_000_000_000        # the first moment: durations that go back from it stay above 0
 
@@ -166,19 +166,23 @@ cdef class Engine:
     def kill(self, uint32_t number, int64_t dying_ns=0):
         """Ends the process while its system runs on. The system closes its streams at once, and
         refuses datagrams to its port from `dying_ns` later on."""
-        self.crash(number)
-        self._node(number).refuses_from = self.w.now + dying_ns
+        self._end(number, self.w.now + dying_ns)
 
     def crash(self, uint32_t number):
-        """Ends the process. Datagrams to it are lost, and its system resets its streams."""
+        """Ends the process with its host, which sends nothing more: no reset and no refusal."""
+        self._end(number, NEVER)
+
+    cdef int _end(self, uint32_t number, int64_t refuses_from) except -1:
         cdef node_t* node = self._node(number)
         if not node.up:
             raise RuntimeError("the node does not run")
+        node.up = False
+        node.refuses_from = refuses_from
         drop_streams(&self.w, number)
         drop_inbox(&self.w, number)
-        node.up = False
         node.pause = PAUSE_NONE
         node.armed = NEVER
+        return 0
 
     def touch(self, uint32_t number, bint leaving=False):
         """To be called after each call of a core by others than this engine."""

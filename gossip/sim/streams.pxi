@@ -86,10 +86,16 @@ cdef uint8_t end_of(const world_t* w, uint32_t number, uint32_t node,
 
 # --- flows: the direction towards an end ---------------------------------------------------------
 
+cdef inline bint is_off(const node_t* node) noexcept nogil:
+    """Whether its host has crashed with it."""
+    return not node.up and node.refuses_from == NEVER
+
+
 cdef bint gets_through(world_t* w, const pipe_t* pipe, uint8_t end) noexcept nogil:
     """Whether a segment that is sent now does; nobody answers at an address that was left."""
     cdef uint32_t source = pipe.nodes[1 - end], target = pipe.nodes[end]
     return (w.nodes[target].slot == pipe.slots[end] and passes(w, source, target, CUT_STREAMS)
+            and not is_off(&w.nodes[source]) and not is_off(&w.nodes[target])
             and not is_lost(w, source, target, w.stream_loss))
 
 
@@ -313,7 +319,7 @@ cdef void close_stream(world_t* w, uint32_t node, uint32_t stream) noexcept nogi
 
 
 cdef void drop_streams(world_t* w, uint32_t node) noexcept nogil:
-    """The process is gone: its system resets what was open."""
+    """The process is gone: its system resets what was open, if it still runs."""
     cdef uint32_t at, number
     if w.nodes[node].pipes == NULL:
         return

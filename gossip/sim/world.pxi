@@ -181,7 +181,7 @@ cdef struct world_t:
     links_t links
     # What is noted.
     uint64_t[COUNTERS] counts
-    uint64_t[TOLD_OTHER + 1] told
+    uint64_t[TOLD_KINDS] told
     uint32_t log_kinds          # a bit a kind
     record_t* log
     uint32_t log_count

@@ -143,14 +143,15 @@ class Solo:
     ) -> Solo:
         """LAN settings with `changes`; every random choice of the core follows from `seed`. It
         watches nobody, so that it dials only for what the test is about, unless `watches` is 1.
+        For the same reason it asks for no pulses without a `silence_timeout_ns`.
 
         `serf` gives it a Serf layer with those settings, `restored` that layer's clocks.
         """
         if serf is not None:
             changes = SERF_VERSIONS | changes
         swim = Swim(
-            lan(**{"watches": 0} | changes), name=name, address=address, port=port,
-            bind_port=bind_port,
+            lan(**{"watches": 0, "silence_timeout_ns": 0} | changes),
+            name=name, address=address, port=port, bind_port=bind_port,
             meta=meta, label=label,
             cidrs=cidrs, cannot=cannot, seed=seed, identities=identities,
         )  # fmt: skip

@@ -11,11 +11,13 @@ from typing import Any, Protocol
 
 from gossip.events import (
     Event,
+    MemberAnswers,
     MemberFailed,
     MemberJoined,
     MemberLeft,
     MemberReaped,
     MemberRefuted,
+    MemberSilent,
     MemberUpdated,
 )
 from gossip.members import Member
@@ -40,6 +42,7 @@ class Grace:
         self._listener = weakref.ref(listener)
         self._seconds = seconds
         self._failures: dict[str, tuple[MemberFailed, asyncio.TimerHandle]] = {}
+        self._silent: set[str] = set()  # as far as the listener was told
 
     def wants(self, kind: type[Any]) -> bool:
         listener = self._listener()
@@ -79,6 +82,8 @@ class Grace:
 
     def _is_back(self, before: Member, member: Member) -> None:
         """It had been suspected, which is over; and it may have changed."""
+        if member.name in self._silent:
+            self._tell(MemberAnswers(member))
         self._tell(MemberRefuted(member))
         if (before.address, before.meta) != (member.address, member.meta):
             self._tell(MemberUpdated(member))
@@ -91,6 +96,10 @@ class Grace:
             self._tell(failure)
 
     def _tell(self, event: Event) -> None:
+        if isinstance(event, MemberSilent):
+            self._silent.add(event.member.name)
+        elif isinstance(event, MemberAnswers | MemberFailed | MemberLeft | MemberReaped):
+            self._silent.discard(event.member.name)
         listener = self._listener()
         if listener is not None:
             listener.publish(event)

@@ -25,9 +25,11 @@ from gossip.events import (
     Event,
     EventsLost,
     InternalUpdate,
+    MemberAnswers,
     MemberFailed,
     MemberJoined,
     MemberRefuted,
+    MemberSilent,
     MembersSnapshot,
     MemberSuspected,
     MemberUpdated,
@@ -255,6 +257,8 @@ def _key(event: Event) -> Hashable:
     if member is None or isinstance(event, PoolJoined):
         return type(event).__name__  # about this node
     name = member.name
+    if isinstance(event, MemberSilent | MemberAnswers):
+        return ("silence", name)
     if isinstance(event, SuspicionConfirmed):
         return ("confirmed", name, event.by)
     return ("update" if isinstance(event, MemberUpdated) else "life", name)

@@ -15,10 +15,12 @@ from gossip.events import (
     Isolated,
     IsolationEnded,
     LoopLagged,
+    MemberAnswers,
     MemberFailed,
     MemberJoined,
     MemberLeft,
     MemberRefuted,
+    MemberSilent,
     MemberSuspected,
     MemberUpdated,
     NameConflict,
@@ -56,6 +58,10 @@ class Reporter:
                 )
             case MemberUpdated(member):
                 self.write(logging.INFO, "updated", now, "%s changed its metadata", member.name)
+            case MemberSilent(member, by):
+                self.write(logging.INFO, "silent", now, "%s is silent, says %s", member.name, by)
+            case MemberAnswers(member):
+                self.write(logging.INFO, "answers", now, "%s answers again", member.name)
             case MemberSuspected(member, by):
                 text = "%s is suspected by %s"
                 self.write(logging.INFO, "suspected", now, text, member.name, by)

@@ -14,7 +14,7 @@ from textual.screen import ModalScreen
 from textual.widgets import Input, Static
 
 from gossip._text import printable
-from gossip.cli.monitor import KINDS, told_by
+from gossip.cli.monitor import told_by, watch_all
 from gossip.cli.options import Rpc
 from gossip.cli.top.state import SORTS, View
 from gossip.cli.why import report
@@ -115,7 +115,7 @@ class Top(App[None]):
 
     async def listen(self, client: Client) -> None:
         ours = await client.version() is not None
-        events: Stream[Any] = await (client.watch(*KINDS) if ours else client.events())
+        events: Stream[Any] = await (watch_all(client) if ours else client.events())
         self.view.agent = (await client.stats())["agent"]["name"]
         self.view.load(await client.pool())
         self._client = client

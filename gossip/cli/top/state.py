@@ -14,14 +14,15 @@ from rich.text import Text
 
 from gossip._text import counted, printable
 from gossip.cli.asking import duration, milliseconds
-from gossip.cli.members import ORDER, told
+from gossip.cli.members import ORDER, status_of, told
 from gossip.cli.services import summed
 from gossip.desk.lines import line_of
+from gossip.desk.reports import shown_status
 from gossip.rpc import PoolMember
 
 HEADINGS = ("NAME", "ADDRESS", "STATUS", "SINCE", "RTT", "INC", "TAGS")
 _RIGHT = {"SINCE", "RTT", "INC"}
-_STYLES = {"failed": "red", "suspect": "yellow", "leaving": "yellow", "left": "dim"}
+_STYLES = {"failed": "red", "left": "dim"} | dict.fromkeys(ORDER[1:4], "yellow")
 SORTS = ("status", "name", "rtt", "since")
 EVENTS_KEPT = 100
 COUNTED = ("packets_received", "bytes_received", "packets_sent", "bytes_sent")
@@ -80,7 +81,7 @@ class View:
             row.member.name: Row(
                 printable(row.member.name),
                 str(row.member.address),
-                str(row.member.status),
+                status_of(row.member),
                 None if row.age is None else now - row.age,
                 row.rtt,
                 row.member.incarnation,
@@ -99,11 +100,12 @@ class View:
             self.rows.pop(member["name"], None)
         elif member is not None:
             before = self.rows.get(member["name"])
-            same = before is not None and before.status == member["status"]
+            status = shown_status(member["status"], silent="silent" in member)
+            same = before is not None and before.status == status
             self.rows[member["name"]] = Row(
                 printable(member["name"]),
                 member["address"],
-                member["status"],
+                status,
                 before.begun if same and before else time.monotonic(),
                 before.rtt if before else None,
                 member["incarnation"],
@@ -177,7 +179,7 @@ class View:
         if self.problem:
             return Text(f"{printable(self.problem)}; trying again\n", "red")
         counts = Counter(row.status for row in self.rows.values())
-        present = [status for status in ("alive", *ORDER[:3]) if counts[status]]
+        present = [status for status in ("alive", *ORDER[:4]) if counts[status]]
         statuses = "  ".join(f"{counts[status]} {status}" for status in present)
         first = f"{printable(self.agent)}  {counted(len(self.rows), 'member')}: {statuses}"
         if not self._details:

@@ -48,6 +48,23 @@ cdef enum:
     WATCH_SHORT_SECONDS = 60         # without them, after the system had no descriptors left
     RESTART_STEP = 10                # run unknown: an incarnation so much higher is a new one
 
+    # Silence.
+    NEIGHBOURS_MAX = 8               # members kept ready to replace silent ones as sources of pulses
+    PULSES_MAX = 16                  # acks that one ping can ask for, beside the first
+    LISTENERS_MAX = 16               # members that get pulses from a node
+    INQUIRIES_MAX = 8                # members that a node inquires about at the same time
+    INQUIRY_HELPERS = 3              # members asked to ping one, in a round of an inquiry
+    INQUIRY_WITNESSES = 6            # members asked just before the verdict
+    INQUIRY_ROUNDS_MAX = 5           # spent waiting for nacks, until there is no verdict
+    INQUIRY_ASKED_MAX = 18           # members asked in one inquiry
+    INQUIRY_DELAYS_MAX = 8           # steps that may come late, until there is no verdict
+    SILENCE_CONFIRMATIONS = 2        # helpers that must have got no answer either
+    STRIKES_MAX = 3                  # each doubles the time that one member has to answer
+    ALARMS_MAX = 5                   # each doubles the time that all have
+    SILENCE_CASES_MAX = 8192         # members that are silent, or were lately
+    SILENCE_NEWS_MAX = 32            # messages about them in one packet
+    SILENT_ASKED_MAX = 64            # silent members that are pinged at once
+
     # Questions.
     QUESTIONS_HELD_MAX = 64          # questions of others that wait for an answer
     QUESTION_MS_MAX = 3600000        # how long one may wait

@@ -29,6 +29,12 @@ cdef enum TimerKind:
     TIMER_STATE                 # replicated state's; see StateTimer
     TIMER_PROBE_AGAIN           # send a probe's ping again, or probe a member that refused a packet
     TIMER_EXCUSE                # refusals count against a member again
+    TIMER_PULSE                 # the next listener gets its pulse
+    TIMER_SOURCE                # the pulse of a neighbour is late
+    TIMER_INQUIRY               # the next step of an inquiry
+    TIMER_HELP                  # the next step in helping with that of another node
+    TIMER_BURST                 # pass on who is silent, and who answers again
+    TIMER_ASK_SILENT            # ping silent members
     TIMER_KINDS
 
 cdef struct timer_t:

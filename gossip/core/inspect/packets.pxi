@@ -9,6 +9,7 @@ TYPE_NAMES = {
     MSG_SUSPECT: "suspect", MSG_ALIVE: "alive", MSG_DEAD: "dead", MSG_PUSH_PULL: "pushPull",
     MSG_COMPOUND: "compound", MSG_USER: "user", MSG_COMPRESS: "compress",
     MSG_ENCRYPT: "encrypt", MSG_NACK: "nackResp", MSG_HAS_CRC: "hasCrc", MSG_ERR: "err",
+    MSG_SILENCE: "silence",
 }
 
 # What a person reads; reasons that are missing here are read by their name.
@@ -63,6 +64,8 @@ cdef const message_t* message_of(int type_) noexcept:
         return &NACK
     if type_ == MSG_ERR:
         return &ERR
+    if type_ == MSG_SILENCE:
+        return &SILENCE
     return NULL
 
 

@@ -13,6 +13,7 @@ cdef struct abilities_t:
     uint32_t moves              # processes may change their address; it tells where it sees them
     uint32_t large_records      # it takes values above 64 KiB, and thousands of records of a node
     uint32_t broadcasts         # it passes the broadcasts of a Node on, each once
+    uint32_t silence            # it sends pulses, helps in inquiries, and passes their news on
 
 cdef enum:
     ABILITY_BITS = 0x3FFFFFFF   # those that the wire may have

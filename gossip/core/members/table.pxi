@@ -9,7 +9,7 @@
 # The table only stores. merge.pxi judges claims, and swim/claims.pxi acts on the verdicts.
 
 cdef enum:
-    MEMBER_SELF = 1             # flags: the node's own row, which is never removed
+    MEMBER_SILENT = 1           # flags: it answers nobody just now; silence/verdicts.pxi
     MEMBER_ANSWERED = 2         # it has answered a probe of ours
     MEMBER_SENT_LARGE = 4       # it was sent large packets, which may not arrive; path.pxi
     MEMBER_NARROW = 8           # they do not; path.pxi
@@ -38,6 +38,7 @@ cdef struct table_t:
     pages_t rows                # member_t
     uint32_t used               # rows ever used; behind it none was
     uint32_t free_row
+    uint32_t own                # the node's own row, which is never removed; or NONE
     pages_t order               # uint32_t: the row at each place
     uint32_t order_count        # "estimated nodes"
     map_t names
@@ -64,6 +65,7 @@ cdef void table_init(table_t* self, identities_t* identities, uint64_t seed) noe
     pages_init(&self.order, sizeof(uint32_t))
     map_init(&self.names)
     self.free_row = NONE
+    self.own = NONE
     self.seed = seed
     self.identities = identities
     identities_retain(identities)
@@ -317,7 +319,7 @@ cdef uint32_t table_turn(
     cdef uint32_t row = table_at(self, other)
     cdef member_t* member = table_row(self, row)
     if ((member.state == STATE_DEAD or member.state == STATE_LEFT)
-            and not member.flags & MEMBER_SELF
+            and row != self.own
             and now - member.state_change_ns > gossip_to_the_dead_ns):
         table_remove(self, row)
         return NONE

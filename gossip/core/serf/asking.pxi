@@ -1,5 +1,5 @@
 # asking.pxi: the queries of this node: who must answer, who has, and when a query ends (Serf
-# §11.4). It ends at its deadline, or as soon as every member has answered or is gone.
+# §11.4). It ends at its deadline, or as soon as every member has answered, is gone or is silent.
 
 cdef enum VoterFlag:
     VOTER_AWAITED = 1               # named as awaited, and still is
@@ -154,12 +154,43 @@ cdef bint asked_awaits(own_query_t* asked, voter_t* voter,
     return member != NULL and serf_is_present(member) and member.serial <= asked.serial
 
 
+cdef bint awaits_only_silent(swim_t* s, own_query_t* asked) noexcept nogil:
+    """Whether all members that have not answered are silent. A query without any answer waits for
+    them all the same: a late answer is better than none."""
+    cdef const case_t* case = s.silence.cases
+    cdef uint32_t silent = 0
+    cdef voter_t* voter
+    cdef slice_t name
+    if asked.patient or not asked.answered or asked.awaited > s.silence.count:
+        return False
+    while case != NULL:
+        if case_is_open(case):
+            name = identity_name(row_at(s, case.row).identity)
+            voter = asked_voter(s, asked, name, False)
+            silent += ((voter == NULL or not has_answered(asked, voter))
+                       and asked_awaits(asked, voter, serf_find(&serf_of(s).table, name)))
+            s.work -= WORK_ROW
+        case = case.next
+    return silent >= asked.awaited
+
+
+cdef void asked_skip_silent(swim_t* s) noexcept nogil:
+    """A member has fallen silent, and may be the last one that some queries wait for."""
+    cdef own_query_t* asked = serf_of(s).running
+    cdef own_query_t* next
+    while asked != NULL:
+        next = asked.next
+        if awaits_only_silent(s, asked):
+            asked_end(s, asked, True)
+        asked = next
+
+
 cdef void asked_count_off(swim_t* s, own_query_t* asked, voter_t* voter) noexcept nogil:
     """Await one member less. The query may be over and freed after this."""
     if voter != NULL:
         voter.flags &= ~<uint8_t>VOTER_AWAITED
     asked.awaited -= 1
-    if asked.awaited == 0:
+    if asked.awaited == 0 or awaits_only_silent(s, asked):
         asked_end(s, asked, True)
 
 
@@ -202,6 +233,7 @@ cdef void asked_hear(swim_t* s, const response_t* response, slice_t body) noexce
     event.fields.reply.query = asked.id
     events_push(&s.events, &event, body)
     if complete and asked_awaits(asked, voter, serf_find(&serf.table, response.from_)):
+        asked.answered = True
         asked_count_off(s, asked, voter)
 
 

@@ -76,6 +76,7 @@ cdef bint serf_attach(swim_t* s, const serf_settings_t* settings) noexcept nogil
     serf.delegate.start = serf_start
     serf.delegate.returned = serf_broadcast_join
     serf.delegate.member = serf_member
+    serf.delegate.silent = asked_skip_silent
     serf.delegate.message = serf_message
     serf.delegate.spread = serf_spread
     serf.delegate.done = serf_done

@@ -102,6 +102,8 @@ cdef struct own_query_t:
     int32_t timer
     bint wants_acks
     bint acks_answer
+    bint patient                    # it waits for silent members, too
+    bint answered                   # by an awaited member
     bint awaits_all                 # every member present at the start; else only those marked
     uint32_t serial                 # the table's at the start: later members are not awaited
     uint32_t awaited                # members that have neither answered nor gone
@@ -205,6 +207,7 @@ cdef void serf_tell_member(swim_t* s, uint8_t kind, const serf_member_t* member)
     serf_see(s, member, &seen)
     event.state = STATE_UNKNOWN
     event.status = member.status
+    event.silent = is_silent(&seen)
     event.incarnation = seen.incarnation
     event.since_ns = seen.state_change_ns
     event.identity = member.identity

@@ -119,6 +119,8 @@ cdef uint8_t serf_told(const event_t* event) noexcept nogil:
 
 cdef uint8_t memberlist_told(const event_t* event) noexcept nogil:
     """What memberlist tells by it: Serf may call the end of a member by the other name."""
+    if event.kind == EVENT_SILENT or event.kind == EVENT_ANSWERS:
+        return TOLD_SILENT if event.kind == EVENT_SILENT else TOLD_ANSWERS
     if event.status == STATUS_NONE or event.kind == EVENT_JOINED or event.kind == EVENT_UPDATED:
         return min(event.kind, <uint8_t>TOLD_OTHER)
     if event.state == STATE_DEAD:

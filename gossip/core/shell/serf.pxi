@@ -107,7 +107,7 @@ cdef class Serf:
 
     def query(self, bytes name not None, payload, int64_t now, *, nodes=(), tags=(),
               bint ack=False, bint no_broadcast=False, relay_factor=0, int64_t timeout_ns=0,
-              awaited=None, bint acks_answer=False):
+              awaited=None, bint acks_answer=False, bint patient=False):
         cdef query_t query
         cdef bytes filters = encode_filters(nodes, tags)
         cdef list names = [bytes(node) for node in (nodes if awaited is None else awaited)]
@@ -121,10 +121,10 @@ cdef class Serf:
         query.flags = (QUERY_ACK if ack else 0) | (QUERY_NO_BROADCAST if no_broadcast else 0)
         query.relay_factor = relay_factor
         query.timeout_ns = timeout_ns
-        return self._ask(&query, names, everybody, acks_answer, now)
+        return self._ask(&query, names, everybody, acks_answer, patient, now)
 
     cdef tuple _ask(self, query_t* query, list names, bint everybody, bint acks_answer,
-                    int64_t now):
+                    bint patient, int64_t now):
         """Sends the query; the names are those that are awaited."""
         cdef uint8_t[QUERY_BYTES_MAX + 2 * SERF_HEAD_BYTES] bytes_
         cdef writer_t writer = writer_of(bytes_, QUERY_BYTES_MAX + 2 * SERF_HEAD_BYTES)
@@ -148,6 +148,7 @@ cdef class Serf:
             if size <= limit and size <= room:
                 asked = asked_start(s, query, deadline_ns)
                 if asked != NULL:
+                    asked.patient = patient
                     serf_ask(s, asked, writer_slice(&writer), views, count, everybody, acks_answer)
             self.swim._let_go()
         finally:

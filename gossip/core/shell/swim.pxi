@@ -11,7 +11,8 @@ cdef enum:
 cdef tuple _PRESENT_NAMES = ("members", "health_score", "broadcasts_queued",
                              "user_broadcasts_queued", "streams_open", "suspicions_running",
                              "members_alive", "members_suspect", "members_failed", "members_left",
-                             "broadcasts_dropped", "members_watched", "watched_by")
+                             "broadcasts_dropped", "members_watched", "watched_by",
+                             "members_silent")
 
 @cython.final
 cdef class Swim:
@@ -43,6 +44,9 @@ cdef class Swim:
         rng_seed(&s.rng, seed_)
         s.run = max(<uint32_t>rng_mix(~seed_), <uint32_t>1)
         s.can = abilities_without(cannot)
+        if not s.settings.silence_timeout_ns:
+            s.can &= ~CAN.silence
+        silence_init(&s.silence, s.run)
         s.self_row = NONE
         s.probe.timeout_timer = -1
         s.probe.deadline_timer = -1
@@ -619,7 +623,7 @@ cdef class Swim:
         cdef swim_t* s = self._hold()
         cdef uint64_t[STATS] stats
         cdef uint64_t[DROP_REASONS] drops
-        cdef uint64_t[13] present
+        cdef uint64_t[14] present
         cdef int i
         memcpy(stats, s.stats, sizeof(stats))
         memcpy(drops, s.drops, sizeof(drops))
@@ -627,7 +631,7 @@ cdef class Swim:
                       s.queues[QUEUE_USER].count, s.sessions_used, rows_in(s, STATE_SUSPECT),
                       rows_in(s, STATE_ALIVE), rows_in(s, STATE_SUSPECT), rows_in(s, STATE_DEAD),
                       rows_in(s, STATE_LEFT), broadcasts_dropped(s),
-                      watches_held(s, True), watches_held(s, False)]
+                      watches_held(s, True), watches_held(s, False), s.silence.count]
         self._let_go()
         counts = {name: stats[i] for i, name in enumerate(STAT_NAMES)}
         for i in range(1, DROP_REASONS):

@@ -4,7 +4,7 @@ cdef tuple _EVENT_NAMES = (
     "joined", "updated", "suspected", "confirmed", "refuted", "failed", "left", "conflict",
     "message", "state", "pinged", "asked", "done", "healed", "pushed",
     "isolated", "reached", "udp_fails", "narrow", "misfit", "answered",
-    "excused", "unreached", "elsewhere",
+    "excused", "unreached", "elsewhere", "silent", "answers",
     "reaped", "flapped",
 )
 assert len(_EVENT_NAMES) == EVENT_USER_EVENT
@@ -14,7 +14,7 @@ cdef tuple _TIMER_NAMES = (
     "probe_timeout", "probe_deadline", "probe_interval", "suspicion", "gossip", "push_pull",
     "reap", "relay", "request", "stream", "queue_check", "query", "prune", "leave",
     "forced_leave", "missed", "heal", "healed", "announce", "doubt",
-    "state", "probe_again", "excuse",
+    "state", "probe_again", "excuse", "pulse", "source", "inquiry", "help", "burst", "ask_silent",
 )
 assert len(_TIMER_NAMES) == TIMER_KINDS
 
@@ -36,14 +36,15 @@ cdef bytes bytes_of(slice_t view):
 
 
 cdef tuple member_tuple(identity_t* identity, uint8_t state, uint32_t incarnation,
-                        int64_t since_ns):
+                        int64_t since_ns, bint silent):
     return (bytes_of(identity_name(identity)), bytes_of(identity_addr(identity)), identity.port,
             bytes_of(identity_meta(identity)), (<const char*>identity.vsn)[:6], state,
-            incarnation, since_ns)
+            incarnation, since_ns, silent)
 
 
 cdef tuple row_tuple(member_t* row):
-    return member_tuple(row.identity, row.state, row.incarnation, row.state_change_ns)
+    return member_tuple(row.identity, row.state, row.incarnation, row.state_change_ns,
+                        is_silent(row))
 
 
 cdef tuple names_of(slice_t data):
@@ -99,7 +100,7 @@ cdef tuple event_tuple(event_t* event):
         data = (<const char*>event.data)[:event.size]
     if event.identity != NULL:
         member = member_tuple(event.identity, shown_state(event.status, event.state),
-                              event.incarnation, event.since_ns)
+                              event.incarnation, event.since_ns, event.silent)
     if event.kind == EVENT_MESSAGE:
         return (name, data, addr_bytes(&message.source) if message.source.len else None,
                 message.source.port, message.reliable, member[0] if member is not None else None,
@@ -124,7 +125,7 @@ cdef tuple event_tuple(event_t* event):
         return (name, data, *fields)
     if (event.kind == EVENT_UPDATED or event.kind == EVENT_SUSPECTED
             or event.kind == EVENT_CONFIRMED or event.kind == EVENT_FAILED
-            or event.kind == EVENT_ELSEWHERE):
+            or event.kind == EVENT_ELSEWHERE or event.kind == EVENT_SILENT):
         return (name, member, data, *fields)
     return (name, *fields) if member is None else (name, member, *fields)
 

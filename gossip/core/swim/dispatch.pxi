@@ -9,6 +9,7 @@ cdef void message_dispatch(swim_t* s, uint8_t type_, slice_t body) noexcept nogi
     cdef nack_t nack
     cdef claim_t claim
     cdef alive_t alive
+    cdef silence_news_t news
     s.stats[STAT_MESSAGES_RECEIVED] += 1
     if type_ == MSG_PING:
         reason = decode_ping(body, &ping)
@@ -42,6 +43,10 @@ cdef void message_dispatch(swim_t* s, uint8_t type_, slice_t body) noexcept nogi
             handle_nack(s, &nack)
     elif type_ == MSG_USER:
         take_packet_message(s, body)
+    elif type_ == MSG_SILENCE:
+        reason = decode_body(&SILENCE, body, &news)
+        if reason == DROP_NONE:
+            hear_silence(s, &news)
     if reason != DROP_NONE:
         count_drop(s, reason)
 
@@ -60,6 +65,7 @@ cdef void open_packet(swim_t* s, const slot_t* slot) noexcept nogil:
         count_drop(s, reason)
     else:
         heard_from(s, &s.source)
+        on_packet(s)
 
 
 cdef void handle_parts(swim_t* s) noexcept nogil:

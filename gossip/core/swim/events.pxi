@@ -28,6 +28,8 @@ cdef enum EventKind:
     EVENT_EXCUSED
     EVENT_UNREACHED
     EVENT_ELSEWHERE
+    EVENT_SILENT
+    EVENT_ANSWERS
     EVENT_REAPED                # from here on: the Serf layer's
     EVENT_FLAPPED
     EVENT_USER_EVENT
@@ -153,6 +155,7 @@ cdef struct event_t:
     uint8_t kind
     uint8_t state            # of the member, at the time of the event
     uint8_t status           # Serf's status of the member; 0 without a Serf layer
+    uint8_t silent           # whether the member is
     uint32_t incarnation     # of the member
     int64_t since_ns
     identity_t* identity     # a reference that the event owns, or NULL

@@ -1,4 +1,4 @@
-# features.pxi: what the features hear, and in which order: healing, moved names, crash detection.
+# features.pxi: what the features hear, and in which order: healing, moved names, crashes, silence.
 #
 # Members, claims and probes know no feature. They report here what happens, and these lists pass it
 # on. So this is the only file that calls functions which are included below it.
@@ -7,17 +7,31 @@ cdef void on_up(swim_t* s, member_t* row) noexcept nogil:
     """A member that was not up is alive."""
     heal_regain(s, row)
     correct_newcomer(s, row)
-    s.crashes.ring.changed = True
+    s.neighbours.changed = True
 
 
-cdef void on_left(swim_t* s, const member_t* row) noexcept nogil:
+cdef inline void on_alive(swim_t* s, member_t* row) noexcept nogil:
+    """An alive claim about a member was accepted."""
+    if is_silent(row):
+        silent_spoke(s, row)
+
+
+cdef void on_left(swim_t* s, member_t* row) noexcept nogil:
     heal_forget(s, identity_name(row.identity))
-    s.crashes.ring.changed = True
+    s.neighbours.changed = True
+    silence_forget(s, row)
 
 
-cdef void on_failed(swim_t* s, const member_t* row, uint8_t cause) noexcept nogil:
+cdef void on_failed(swim_t* s, member_t* row, uint8_t cause) noexcept nogil:
     heal_lose(s, row, cause)
-    s.crashes.ring.changed = True
+    s.neighbours.changed = True
+    silence_forget(s, row)
+
+
+cdef void on_replaced(swim_t* s, member_t* row) noexcept nogil:
+    """A new process has taken the member's name."""
+    s.neighbours.changed = True
+    silence_forget(s, row)
 
 
 cdef void on_claimed(swim_t* s, const member_t* row, const alive_t* alive, int verdict,
@@ -34,6 +48,51 @@ cdef void on_former_run(swim_t* s, const member_t* row, uint32_t incarnation) no
 
 cdef void on_pinged(swim_t* s, const ping_t* ping) noexcept nogil:
     meet_pinger(s, ping)
+
+
+cdef inline void on_packet(swim_t* s) noexcept nogil:
+    """A packet was opened, and its messages come next."""
+    if s.silence.count:
+        heard_silent(s, &s.source)
+
+
+cdef bint on_wanting_ping(swim_t* s, const addr_t* to, const ping_t* ping) noexcept nogil:
+    """A member's ping wants other acks than the usual one. Returns whether it is answered."""
+    if s.settings.silence_timeout_ns:
+        begin_pulses(s, to, ping)
+    return s.settings.silence_timeout_ns != 0
+
+
+cdef bint on_urgent_relay(swim_t* s, waiter_t* waiter, const member_t* target,
+                          uint16_t within) noexcept nogil:
+    """A member wants another one pinged within so many ms. Returns whether that has begun."""
+    if s.settings.silence_timeout_ns:
+        help_begin(s, waiter, target, within)
+    return s.settings.silence_timeout_ns != 0
+
+
+cdef inline void on_round_trip(swim_t* s, int64_t round_trip_ns) noexcept nogil:
+    """The target of a probe has answered in time."""
+    note_lag(s, &s.silence.lag_ns, round_trip_ns)
+
+
+cdef void on_unanswered(swim_t* s, const member_t* row) noexcept nogil:
+    """The target of a probe has not."""
+    inquire(s, row)
+
+
+cdef bint on_other_ack(swim_t* s, const ack_t* ack) noexcept nogil:
+    """An ack is neither for the probe nor for a waiter. Returns whether a feature knows it."""
+    return doubt_acked(s, ack.seq_no) or silence_acked(s, ack)
+
+
+cdef void on_other_nack(swim_t* s, const nack_t* nack) noexcept nogil:
+    inquiry_nacked(s, nack)
+
+
+cdef void on_stream_ack(swim_t* s, const identity_t* target) noexcept nogil:
+    """A member has answered a ping over TCP."""
+    stream_acked(s, target)
 
 
 cdef void on_refused(swim_t* s, const addr_t* peer) noexcept nogil:
@@ -61,7 +120,13 @@ cdef void on_leave(swim_t* s) noexcept nogil:
 cdef void on_tick(swim_t* s) noexcept nogil:
     """Once a probe interval."""
     s.crashes.in_vain = 0
-    watch_tick(s)
+    if wants_watches(s) or s.settings.silence_timeout_ns:
+        look_around(s)
+    if wants_watches(s):
+        watch_tick(s)
+    if s.settings.silence_timeout_ns:
+        choose_sources(s)
+        cases_age(s)
 
 
 cdef bint on_timer(swim_t* s, const timer_t* timer) noexcept nogil:
@@ -79,6 +144,19 @@ cdef bint on_timer(swim_t* s, const timer_t* timer) noexcept nogil:
         announce_run(s)
     elif timer.kind == TIMER_DOUBT:
         doubt_go_on(s, <uint32_t>timer.ref)
+    elif timer.kind == TIMER_PULSE:
+        pulse(s)
+    elif timer.kind == TIMER_SOURCE:
+        source_is_late(s, <uint32_t>timer.ref)
+    elif timer.kind == TIMER_INQUIRY:
+        inquiry_go_on(s, <uint32_t>timer.ref, timer.deadline)
+    elif timer.kind == TIMER_HELP:
+        help_go_on(s, <uint32_t>timer.ref, timer.deadline)
+    elif timer.kind == TIMER_BURST:
+        s.silence.news_timer = -1
+        send_burst(s)
+    elif timer.kind == TIMER_ASK_SILENT:
+        ask_all_silent(s)
     else:
         return False
     return True

@@ -26,6 +26,7 @@ cdef void send_ack(swim_t* s, const addr_t* to, uint32_t sequence, slice_t paylo
     ack.seq_no = sequence
     ack.payload = payload
     ack.watch = 0
+    ack.within = 0
     if piggyback and messages_queued(s):
         slot = NULL
         buffer_clear(&s.pack.message)
@@ -54,14 +55,9 @@ cdef void send_nack(swim_t* s, const addr_t* to, uint32_t sequence,
     send_directed(s, to, &writer, False)
 
 
-cdef void send_indirect_ping(swim_t* s, const member_t* helper, uint32_t sequence,
-                             const identity_t* target, bint nack) noexcept nogil:
-    cdef uint8_t[CLAIM_BYTES_MAX] bytes
-    cdef writer_t writer = writer_of(bytes, CLAIM_BYTES_MAX)
-    cdef indirect_ping_t ping
-    cdef addr_t to
-    identity_addr_t(helper.identity, &to)
-    memset(&ping, 0, sizeof(ping))
+cdef void own_indirect_ping(swim_t* s, uint32_t sequence, const identity_t* target, bint nack,
+                            indirect_ping_t* ping) noexcept nogil:
+    memset(ping, 0, sizeof(indirect_ping_t))
     ping.seq_no = sequence
     ping.target = identity_addr(target)
     ping.port = target.port
@@ -70,8 +66,23 @@ cdef void send_indirect_ping(swim_t* s, const member_t* helper, uint32_t sequenc
     ping.source_addr = identity_addr(s.identity)
     ping.source_port = s.identity.port
     ping.source_node = identity_name(s.identity)
-    encode_indirect_ping(&writer, &ping)
-    send_directed(s, &to, &writer, True)
+
+
+cdef void send_to_helper(swim_t* s, const member_t* helper, const indirect_ping_t* ping,
+                         bint piggyback) noexcept nogil:
+    cdef uint8_t[CLAIM_BYTES_MAX] bytes
+    cdef writer_t writer = writer_of(bytes, CLAIM_BYTES_MAX)
+    cdef addr_t to
+    identity_addr_t(helper.identity, &to)
+    encode_indirect_ping(&writer, ping)
+    send_directed(s, &to, &writer, piggyback)
+
+
+cdef void send_indirect_ping(swim_t* s, const member_t* helper, uint32_t sequence,
+                             const identity_t* target, bint nack) noexcept nogil:
+    cdef indirect_ping_t ping
+    own_indirect_ping(s, sequence, target, nack, &ping)
+    send_to_helper(s, helper, &ping, True)
 
 
 cdef void send_ping_and_suspicion(swim_t* s, member_t* row) noexcept nogil:
@@ -205,6 +216,8 @@ cdef void probe_indirectly(swim_t* s) noexcept nogil:
     if (not s.settings.disable_tcp_pings and probe.target.vsn[1] >= PROTOCOL_TCP_PING
             and s.now_ns < probe.deadline_ns):
         start_tcp_ping(s)
+    if not probe.extra and row_at(s, probe.row).identity == probe.target:
+        on_unanswered(s, row_at(s, probe.row))
     if s.blocked:
         block_probe(s)
 
@@ -406,6 +419,8 @@ cdef void handle_ack(swim_t* s, const ack_t* ack) noexcept nogil:
     cdef uint32_t relayed
     cdef event_t event
     if s.probe.phase != PROBE_IDLE and ack.seq_no == s.probe.sequence:
+        if s.probe.phase == PROBE_DIRECT:
+            on_round_trip(s, s.now_ns - s.probe.sent_ns)
         if s.probe.phase == PROBE_DIRECT and s.settings.report_pings:
             event = event_of(EVENT_PINGED)
             event.identity = s.probe.target
@@ -425,7 +440,7 @@ cdef void handle_ack(swim_t* s, const ack_t* ack) noexcept nogil:
         return
     waiter = waiter_find(s, ack.seq_no)
     if waiter == NULL:
-        if not doubt_acked(s, ack.seq_no):
+        if not on_other_ack(s, ack):
             count_drop(s, DROP_ACK_UNKNOWN)
     elif waiter.request:
         tell_done(s, waiter.request, NULL, 0, s.now_ns - waiter.sent_ns)
@@ -448,6 +463,8 @@ cdef void handle_nack(swim_t* s, const nack_t* nack) noexcept nogil:
         s.probe.nacks += 1
         count_nacker(s, nack.refused != 0)
         probe_end_early(s)
+    else:
+        on_other_nack(s, nack)
 
 
 cdef void waiter_timeout(swim_t* s, uint32_t sequence) noexcept nogil:
@@ -540,6 +557,8 @@ cdef void handle_ping(swim_t* s, const ping_t* ping) noexcept nogil:
         return
     if not reply_address(s, ping.source_addr, ping.source_port, ping.source_node, &to, &known):
         return
+    if ping.wants and known and on_wanting_ping(s, &to, ping):
+        return
     if s.has_ack_payload:
         payload = buffer_slice(&s.ack_payload)
     send_ack(s, &to, ping.seq_no, payload, known)
@@ -554,7 +573,8 @@ cdef void handle_indirect_ping(swim_t* s, const indirect_ping_t* ping) noexcept 
         else s.bind_port
     cdef addr_t requester, target
     cdef bint known
-    cdef bint member = named_member(s, ping.node, ping.target, port) != NULL
+    cdef const member_t* row = named_member(s, ping.node, ping.target, port)
+    cdef bint member = row != NULL
     cdef int64_t patience_ns = s.settings.probe_timeout_ns
     cdef waiter_t* waiter
     if not reply_address(s, ping.source_addr, ping.source_port, ping.source_node, &requester,
@@ -576,4 +596,5 @@ cdef void handle_indirect_ping(swim_t* s, const indirect_ping_t* ping) noexcept 
     if addr_from(ping.target, port, &target):
         target = addr_unmapped(&target)
         waiter.target = target
-        send_ping(s, &target, waiter.sequence, ping.node, member)
+        if not (ping.within and member and known and on_urgent_relay(s, waiter, row, ping.within)):
+            send_ping(s, &target, waiter.sequence, ping.node, member)

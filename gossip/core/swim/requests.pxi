@@ -12,7 +12,7 @@ cdef bint start_node(swim_t* s) noexcept nogil:
     s.self_row = table_add(&s.table, identity_retain(s.identity), &s.rng, STATE_DEAD, s.now_ns)
     if s.self_row == NONE:
         return False
-    row_at(s, s.self_row).flags |= MEMBER_SELF
+    s.table.own = s.self_row
     s.started = True
     s.behind_ns = INT64_MIN
     s.stalled_ns = INT64_MIN

@@ -114,13 +114,20 @@ cdef void ask_peers(swim_t* s) noexcept nogil:
         start_push_pull(s, &to, False, 0)
 
 
+cdef void ping_by_stream(swim_t* s, identity_t* target, uint32_t sequence,
+                         int64_t deadline_ns) noexcept nogil:
+    cdef addr_t to
+    identity_addr_t(target, &to)
+    cdef session_t* session = session_open(s, SESSION_TCP_PING, &to, 0)
+    if session != NULL:
+        session.sequence = sequence
+        session.target = identity_retain(target)
+        give_time(s, session, deadline_ns)
+
+
 cdef void start_tcp_ping(swim_t* s) noexcept nogil:
     """Ping the target of the running probe over TCP as well, until the deadline of the probe."""
-    cdef session_t* session = session_open(s, SESSION_TCP_PING, &s.probe.address, 0)
-    if session != NULL:
-        session.sequence = s.probe.sequence
-        session.target = identity_retain(s.probe.target)
-        give_time(s, session, s.probe.deadline_ns)
+    ping_by_stream(s, s.probe.target, s.probe.sequence, s.probe.deadline_ns)
 
 
 cdef inline bint is_ping(const session_t* session) noexcept nogil:
@@ -196,6 +203,8 @@ cdef void read_reply(swim_t* s, session_t* session) noexcept nogil:
 
 
 cdef void session_acked(swim_t* s, session_t* session, const ack_t* ack) noexcept nogil:
+    if session.role == SESSION_TCP_PING:
+        on_stream_ack(s, session.target)
     if session.role == SESSION_WATCH:
         if watch_answered(s, session, ack.watch):
             session_free(s, session)

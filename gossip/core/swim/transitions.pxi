@@ -1,7 +1,7 @@
 # transitions.pxi: what follows when a member's state changes. No other file sets a state.
 #
-# The consequences always come in one order: the state, healing, the index of addresses, the ring of
-# watchers, the event, and the end of the suspicion. Healing comes before the event, because Serf's
+# The consequences always come in one order: the state, healing, the index of addresses, the
+# neighbours, the event, and the end of the suspicion. Healing comes before the event, because Serf's
 # layer may know that a failed member was about to leave: then nobody calls it.
 
 cdef void end_suspicion(swim_t* s, member_t* row) noexcept nogil:
@@ -16,6 +16,7 @@ cdef void member_up(swim_t* s, member_t* row) noexcept nogil:
     cdef uint8_t before = row.state
     if before != STATE_ALIVE:
         table_set_state(&s.table, row.number, STATE_ALIVE, s.now_ns)
+    on_alive(s, row)
     if before == STATE_SUSPECT:
         tell_member(s, EVENT_REFUTED, row, slice_nil())
     elif before != STATE_ALIVE:
@@ -65,7 +66,7 @@ cdef void member_replaced(swim_t* s, member_t* row) noexcept nogil:
     """The member's process has ended, and a new one of its name is already here: it has failed, but
     is not lost, so nobody calls it. The event names the member itself as the accuser."""
     table_set_state(&s.table, row.number, STATE_DEAD, s.now_ns)
-    s.crashes.ring.changed = True
+    on_replaced(s, row)
     tell_member(s, EVENT_FAILED, row, identity_name(row.identity))
     end_suspicion(s, row)
 
@@ -126,4 +127,4 @@ cdef void member_refused(swim_t* s, member_t* row) noexcept nogil:
 cdef void member_introduced(swim_t* s, member_t* row) noexcept nogil:
     """A row that was added as an alive member, without an event: for simulations."""
     places_note(&s.places, &s.table, row.number)
-    s.crashes.ring.changed = True
+    s.neighbours.changed = True

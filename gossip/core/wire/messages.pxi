@@ -21,6 +21,7 @@ cdef enum MessageType:
     MSG_NACK = 11
     MSG_HAS_CRC = 12
     MSG_ERR = 13
+    MSG_SILENCE = 83        # ours; only for members with the ability
     MSG_LABEL = 244
     MSG_BARE = 255          # not on the wire: a map without a type byte, such as a push/pull node
 
@@ -46,6 +47,7 @@ cdef struct ping_t:
     uint16_t source_port
     slice_t source_node
     uint8_t watch           # over TCP: leave the connection open; held.pxi
+    uint8_t wants           # 1: an ack without news; more: so many pulses after it; pulses.pxi
 
 cdef struct indirect_ping_t:
     uint32_t present
@@ -57,12 +59,14 @@ cdef struct indirect_ping_t:
     slice_t source_addr
     uint16_t source_port
     slice_t source_node
+    uint16_t within         # for an inquiry: send the nack after so many ms; helping.pxi
 
 cdef struct ack_t:
     uint32_t present
     uint32_t seq_no
     slice_t payload
     uint8_t watch           # the answer to that one: `Watch`
+    uint16_t within         # the next pulse comes within so many ms; 0: there is none
 
 cdef struct nack_t:
     uint32_t present
@@ -80,6 +84,13 @@ cdef struct claim_t:        # suspect and dead
     slice_t node
     slice_t from_           # the accuser; in dead, equal to node when it leaves of its own will
     uint8_t cause           # of a crash or a failure: Cause; only ours say it, 0: unknown
+
+cdef struct silence_news_t:
+    uint32_t present
+    uint32_t incarnation
+    slice_t node
+    slice_t from_           # who found it out
+    uint32_t turn           # odd: the member is silent; even: it answers again
 
 cdef struct alive_t:
     uint32_t present
@@ -176,7 +187,7 @@ cdef inline slice_t field_name(const field_t* f) noexcept nogil:
     return slice_from(slice_of(<const uint8_t*>f.key.word, f.key.len), 1)
 
 
-cdef message_t PING, INDIRECT_PING, ACK, NACK, SUSPECT, DEAD, ALIVE
+cdef message_t PING, INDIRECT_PING, ACK, NACK, SUSPECT, DEAD, ALIVE, SILENCE
 cdef message_t PUSH_PULL_HEADER, PUSH_NODE, USER_HEADER, COMPRESS, ERR
 
 
@@ -190,6 +201,7 @@ cdef void define_pings() noexcept:
     message_field(&PING, &p, b"SourcePort", &p.source_port, KIND_U16, True)
     message_field(&PING, &p, b"SourceNode", &p.source_node, KIND_STRING, True)
     message_field(&PING, &p, b"Watch", &p.watch, KIND_U8, True)
+    message_field(&PING, &p, b"Wants", &p.wants, KIND_U8, True)
     message_begin(&INDIRECT_PING, MSG_INDIRECT_PING, sizeof(i))
     message_field(&INDIRECT_PING, &i, b"SeqNo", &i.seq_no, KIND_U32)
     message_field(&INDIRECT_PING, &i, b"Target", &i.target, KIND_BYTES)
@@ -199,6 +211,7 @@ cdef void define_pings() noexcept:
     message_field(&INDIRECT_PING, &i, b"SourceAddr", &i.source_addr, KIND_BYTES, True)
     message_field(&INDIRECT_PING, &i, b"SourcePort", &i.source_port, KIND_U16, True)
     message_field(&INDIRECT_PING, &i, b"SourceNode", &i.source_node, KIND_STRING, True)
+    message_field(&INDIRECT_PING, &i, b"Within", &i.within, KIND_U16, True)
 
 
 cdef void define_replies() noexcept:
@@ -209,6 +222,7 @@ cdef void define_replies() noexcept:
     message_field(&ACK, &a, b"SeqNo", &a.seq_no, KIND_U32)
     message_field(&ACK, &a, b"Payload", &a.payload, KIND_BYTES)
     message_field(&ACK, &a, b"Watch", &a.watch, KIND_U8, True)
+    message_field(&ACK, &a, b"Within", &a.within, KIND_U16, True)
     message_begin(&NACK, MSG_NACK, sizeof(n))
     message_field(&NACK, &n, b"SeqNo", &n.seq_no, KIND_U32)
     message_field(&NACK, &n, b"Refused", &n.refused, KIND_BOOL, True)
@@ -223,6 +237,15 @@ cdef void define_claim(message_t* m, int type_) noexcept:
     message_field(m, &c, b"Node", &c.node, KIND_STRING)
     message_field(m, &c, b"From", &c.from_, KIND_STRING)
     message_field(m, &c, b"Cause", &c.cause, KIND_U8, True)
+
+
+cdef void define_silence() noexcept:
+    cdef silence_news_t n
+    message_begin(&SILENCE, MSG_SILENCE, sizeof(n))
+    message_field(&SILENCE, &n, b"Incarnation", &n.incarnation, KIND_U32)
+    message_field(&SILENCE, &n, b"Node", &n.node, KIND_STRING)
+    message_field(&SILENCE, &n, b"From", &n.from_, KIND_STRING)
+    message_field(&SILENCE, &n, b"Turn", &n.turn, KIND_U32)
 
 
 cdef void define_alive() noexcept:
@@ -270,5 +293,6 @@ define_pings()
 define_replies()
 define_claim(&SUSPECT, MSG_SUSPECT)
 define_claim(&DEAD, MSG_DEAD)
+define_silence()
 define_alive()
 define_stream_parts()

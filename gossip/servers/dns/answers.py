@@ -19,6 +19,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 from gossip.catalog import Catalog, Health, Instance
+from gossip.catalog.records import unless_alone
 from gossip.servers.dns import wire
 from gossip.servers.dns.wire import ASKED, Answer, Code, Found, Question, Type
 
@@ -109,11 +110,11 @@ def _of_service(labels: Sequence[str], kind: int, view: View) -> Answer | None:
     if len(labels) == 2 and name[:1] == tags[0][:1] == "_":  # as RFC 2782 has it
         name, tags = tags[0][1:], [name[1:]] if name != "_tcp" else []
     tag = ".".join(tags)
-    instances = [
-        each
-        for each in view.catalog.find(name)
-        if each.status is not Health.CRITICAL and (not tag or tag in map(str.lower, each.tags))
+    tagged = [
+        each for each in view.catalog.instances(name) if not tag or tag in map(str.lower, each.tags)
     ]
+    usable = Health.PASSING, Health.WARNING
+    instances = [each for each in unless_alone(tagged, *usable) if each.status in usable]
     if not instances:
         return None
     if kind == Type.SRV:

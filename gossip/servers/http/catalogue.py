@@ -18,6 +18,7 @@ from gossip.catalog import (
     of_node,
     of_service,
 )
+from gossip.catalog.records import unless_alone
 from gossip.servers.http import shapes
 from gossip.servers.http.reading import Refusal, flag
 from gossip.servers.http.requests import Pool, Request, Routes, Waited
@@ -97,10 +98,11 @@ def _health_of_service(pool: Pool, catalog: Catalog, request: Request) -> Any:
 def _instances(
     pool: Pool, catalog: Catalog, request: Request, passing: bool = False
 ) -> list[Instance]:
-    found = catalog.find(request.rest, passing=passing)
+    found = list(catalog.instances(request.rest))
     if request.tags:
         found = [each for each in found if request.tags <= {*map(str.lower, each.tags)}]
-    wanted = [each for each in found if request.wants(each.host)]
+    found = unless_alone([each for each in found if request.wants(each.host)], Health.PASSING)
+    wanted = [each for each in found if not passing or each.status is Health.PASSING]
     return _nearest(pool, request, wanted, lambda each: each.node)
 
 

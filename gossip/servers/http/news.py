@@ -26,7 +26,7 @@ TEXT_MAX = 300
 FOLLOWED: tuple[type[Any], ...] = (
     *(gossip.MemberJoined, gossip.MemberUpdated, gossip.MemberSuspected, gossip.MemberRefuted),
     *(gossip.MemberFailed, gossip.MemberLeft, gossip.MemberReaped),
-    *(gossip.PartitionHealed, gossip.UserEvent),
+    *(gossip.MemberSilent, gossip.MemberAnswers, gossip.PartitionHealed, gossip.UserEvent),
 )
 
 
@@ -74,6 +74,9 @@ class News:
                 | gossip.MemberUpdated(member)
             ):
                 self._show(member, started)
+            case gossip.MemberSilent(member) | gossip.MemberAnswers(member):
+                if member.name in self.names:
+                    self._show(member, started)
             case gossip.PartitionHealed(lost, regained):
                 self._add(now, "healed", text=f"{len(regained)} of {len(lost)} members are back")
             case gossip.UserEvent():
@@ -91,7 +94,7 @@ class News:
         known = self._board.get("members", plain(member.name)) or {"why": None}
         has_failed = member.status is Status.FAILED
         row = {
-            "status": str(member.status),
+            "status": "suspect" if member.silent else str(member.status),
             "address": str(member.address),
             "tags": plain(member.tags),
             "since": round(member.since + started) if member.since else None,

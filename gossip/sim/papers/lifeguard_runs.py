@@ -101,7 +101,9 @@ def form(effort: Effort) -> dict[str, Any]:
 def physics(settings: Settings) -> str:
     """A digest of all that decides a run, but its place and its seed."""
     numbers = {name: each for name, each in SCENARIO.items() if not isinstance(each, dict)}
-    text = json.dumps([{**AS_MEMBERLIST, **dict(settings)}, numbers], sort_keys=True)
+    chosen = {**AS_MEMBERLIST, **dict(settings)}
+    del chosen["silence_timeout_ns"]  # always off, as it was in runs that were stored without it
+    text = json.dumps([chosen, numbers], sort_keys=True)
     return sha256(text.encode()).hexdigest()[:16]
 
 

@@ -11,18 +11,10 @@ cdef struct watch_t:
     uint32_t run               # of the member when it was called: another one may know more
     int64_t again_ns           # no new connection before then
 
-# The search for members to watch; watch.pxi.
-cdef struct ring_t:
-    bint changed               # members came or went since the last search
-    uint32_t at                # the row at which the search continues
-    uint32_t count
-    uint32_t[WATCHED_MAX] rows
-    uint64_t[WATCHED_MAX] distances
-
 cdef struct crashes_t:
     uint32_t[REFUSED_WAIT_MAX] refused_rows    # members that wait for an extra probe; refusals.pxi
     uint32_t refused_count
     uint32_t in_vain           # extra probes since the last regular one that decided nothing
-    ring_t ring
+    uint32_t searches          # the search for neighbours from which the watched ones come
     watch_t[WATCHES] watches   # first those that this node watches, then those that watch it
     int64_t unwatched_ns       # until then this node makes no such connections

@@ -42,6 +42,7 @@ const isCutOff = instance => instance.own !== instance.status
 /** Why an instance does not pass its checks. */
 export function reason(instance, members) {
   if (isCutOff(instance)) {
+    if (members.get(instance.node)?.status === "suspect") return `${bdi(instance.node)} is silent.`
     return `${bdi(instance.node)} has failed. ${failure(members.get(instance.node)?.why)}`
   }
   const [{ name, type, output }] = instance.problems

@@ -1,0 +1,53 @@
+# neighbours.pxi: the members that a node keeps an eye on, to notice a crash or a silence at once.
+#
+# All members form a ring, ordered by the hashes of their names. The neighbours of a node are the
+# next few after it, so each member is the neighbour of as many. While no member comes or goes there
+# is nothing to do.
+
+cdef enum:
+    WATCH_RING = 1                # the key of the hash: the same ring for all
+
+
+cdef inline uint64_t ring_place(const identity_t* identity) noexcept nogil:
+    cdef slice_t name = identity_name(identity)
+    return hash_bytes(WATCH_RING, name.ptr, name.len)
+
+
+cdef void ring_consider(nearest_t* ring, uint32_t row, uint64_t distance) noexcept nogil:
+    """Keeps the nearest, in their order."""
+    cdef uint32_t at = ring.count
+    if at < NEIGHBOURS_MAX:
+        ring.count += 1
+    elif distance >= ring.distances[at - 1]:
+        return
+    else:
+        at -= 1
+    while at and distance < ring.distances[at - 1]:
+        ring.rows[at] = ring.rows[at - 1]
+        ring.distances[at] = ring.distances[at - 1]
+        at -= 1
+    ring.rows[at] = row
+    ring.distances[at] = distance
+
+
+cdef void look_around(swim_t* s) noexcept nogil:
+    """Goes on looking for the nearest: a large table takes several turns."""
+    cdef neighbours_t* neighbours = &s.neighbours
+    cdef uint32_t end = min(s.table.used, neighbours.at + <uint32_t>WATCH_ROWS)
+    cdef uint64_t own = ring_place(s.identity)
+    cdef const member_t* row
+    cdef uint32_t i
+    if neighbours.at == 0:
+        if not neighbours.changed:
+            return
+        neighbours.changed = False
+        neighbours.so_far.count = 0
+    for i in range(neighbours.at, end):
+        row = row_at(s, i)
+        if row.identity != NULL and is_up(row) and i != s.self_row:
+            ring_consider(&neighbours.so_far, i, ring_place(row.identity) - own)
+    s.work -= (end - neighbours.at) * <int64_t>WORK_ROW
+    neighbours.at = end if end < s.table.used else 0
+    if neighbours.at == 0:
+        neighbours.found = neighbours.so_far
+        neighbours.searches += 1

@@ -1,0 +1,108 @@
+# cases.pxi: members that are silent or were lately, and how patient this node is.
+#
+# Nobody can tell a lost host from one that stands still for a moment. So a member that answered
+# after a silence gets more time in the next inquiry: a strike. A node that often troubles others in
+# vain may be the slow one itself, and gives all members more time: an alarm.
+
+cdef enum:
+    STRIKE_SECONDS = 600               # after which one strike is forgiven
+    ALARM_PROBES = 10                  # probe intervals after which one alarm is
+    TURN_PROBES = 10                   # probe intervals for which old news may be on its way
+
+# These pings have sequence numbers of their own, so a late ack is known for what it is.
+cdef enum:
+    SEQUENCE_INQUIRY = 0x53000000
+    SEQUENCE_SILENT = 0x54000000
+
+
+cdef void silence_init(silence_t* silence, uint32_t run) noexcept nogil:
+    """The state must be zeroed."""
+    cdef int i
+    for i in range(WATCHED_MAX):
+        silence.sources[i].row = NONE
+        silence.sources[i].timer = -1
+    silence.pulse_timer = -1
+    silence.ask_timer = -1
+    silence.news_timer = -1
+    silence.sequence = run             # pulses for a former process may still arrive
+    map_init(&silence.names)
+
+
+cdef void silence_free(silence_t* silence) noexcept nogil:
+    cdef case_t* case
+    while silence.cases != NULL:
+        case = silence.cases
+        silence.cases = case.next
+        free(case)
+    map_free(&silence.names)
+
+
+cdef inline bint is_silent(const member_t* row) noexcept nogil:
+    return row.flags & MEMBER_SILENT != 0
+
+
+cdef inline bint case_is_open(const case_t* case) noexcept nogil:
+    return case.turn & 1
+
+
+cdef case_t* case_find(swim_t* s, const member_t* row) noexcept nogil:
+    cdef entry_t* entry = map_first(&s.silence.names, row.entry.hash)
+    while entry != NULL and entry.hash != row.entry.hash:
+        entry = entry.next
+    return <case_t*>entry
+
+
+cdef case_t* case_of(swim_t* s, const member_t* row) noexcept nogil:
+    """The member's case, which may be new. NULL if there is no room: the member then fails without
+    being silent first."""
+    cdef silence_t* silence = &s.silence
+    cdef case_t* case = case_find(s, row)
+    if case != NULL or silence.names.count == SILENCE_CASES_MAX or not map_reserve(&silence.names):
+        return case
+    case = <case_t*>calloc(1, sizeof(case_t))
+    if case != NULL:
+        case.entry.hash = row.entry.hash
+        map_put(&silence.names, &case.entry)
+        case.next = silence.cases
+        silence.cases = case
+    return case
+
+
+cdef inline uint8_t unforgiven(uint8_t count, int64_t passed_ns, int64_t each_ns) noexcept nogil:
+    return count - <uint8_t>min(<int64_t>count, max(passed_ns, 0) // each_ns)
+
+
+cdef uint8_t strikes_of(const swim_t* s, const case_t* case) noexcept nogil:
+    if case == NULL:
+        return 0
+    return unforgiven(case.strikes, s.now_ns - case.struck_ns, STRIKE_SECONDS * SECOND_NS)
+
+
+cdef uint8_t alarms_of(const swim_t* s) noexcept nogil:
+    return unforgiven(s.silence.alarms, s.now_ns - s.silence.alarmed_ns,
+                      ALARM_PROBES * s.settings.probe_interval_ns)
+
+
+cdef void false_alarm(swim_t* s) noexcept nogil:
+    """Counts at most one in a probe interval, because several at once have one cause."""
+    if s.now_ns - s.silence.alarmed_ns >= s.settings.probe_interval_ns:
+        s.silence.alarms = min(alarms_of(s) + 1, ALARMS_MAX)
+        s.silence.alarmed_ns = s.now_ns
+
+
+cdef void cases_age(swim_t* s) noexcept nogil:
+    """Forgets what no longer matters. Turns start again at 0, as they do in a node that joins."""
+    cdef case_t** link = &s.silence.cases
+    cdef case_t* case
+    while link[0] != NULL:
+        case = link[0]
+        s.work -= 1
+        if (not case_is_open(case)
+                and s.now_ns - case.turned_ns > TURN_PROBES * s.settings.probe_interval_ns):
+            case.turn = 0
+        if case.turn or strikes_of(s, case):
+            link = &case.next
+        else:
+            link[0] = case.next
+            map_drop(&s.silence.names, &case.entry)
+            free(case)

@@ -1,0 +1,41 @@
+# helping.pxi: a node pings a member for the inquiry of another one. Unlike the helper of a probe it
+# tries three times, and sends its nack as soon as the inquirer wants it.
+
+cdef enum:
+    HELP_PINGS = 3
+
+
+cdef void help_ping(swim_t* s, waiter_t* waiter) noexcept nogil:
+    send_bare_ping(s, row_at(s, waiter.row), waiter.sequence, WANTS_ACK)
+    waiter.tries += 1
+    waiter.timer = timers_arm(&s.timers, TIMER_HELP, waiter.sequence,
+                              s.now_ns + waiter.within_ns // HELP_PINGS)
+    if waiter.timer < 0:
+        waiter_end(s, waiter)
+
+
+cdef void help_begin(swim_t* s, waiter_t* waiter, const member_t* target,
+                     uint16_t within) noexcept nogil:
+    timers_cancel(&s.timers, waiter.timer)
+    waiter.row = target.number
+    waiter.within_ns = min(within * MILLISECOND_NS, s.settings.probe_timeout_ns)
+    help_ping(s, waiter)
+
+
+cdef void help_go_on(swim_t* s, uint32_t sequence, int64_t due_ns) noexcept nogil:
+    """A helper that stood still sends no nack, because the ack may wait in its socket."""
+    cdef waiter_t* waiter = waiter_find(s, sequence)
+    cdef bint may_judge = (not is_late(s, due_ns, waiter.within_ns)
+                           and row_at(s, waiter.row).identity != NULL)
+    waiter.timer = -1
+    if may_judge and waiter.tries < HELP_PINGS:
+        help_ping(s, waiter)
+        return
+    if may_judge and waiter.nack:
+        send_nack(s, &waiter.requester, waiter.relayed, False)
+    waiter.nack = False
+    # A late ack is still passed on.
+    waiter.timer = timers_arm(&s.timers, TIMER_RELAY, sequence,
+                              s.now_ns + s.settings.probe_timeout_ns)
+    if waiter.timer < 0:
+        waiter_end(s, waiter)

@@ -1,0 +1,165 @@
+# pulses.pxi: a node hears from its neighbours several times a second, for one packet each time.
+#
+# A ping can ask for further acks, the pulses. The member sends one to each of its listeners in
+# turn, and says in each when the next one comes. If that one is late, the listener starts an
+# inquiry, whose first ping asks for pulses again. It does the same after the last pulse. Go members
+# and older releases send a single ack, so they are pinged once in each probe interval.
+
+cdef enum:
+    WANTS_ACK = 1                      # a single ack, without news
+    SPARED_PROBES = 10                 # probe intervals without pings, if only others reach it
+
+
+cdef void send_bare_ping(swim_t* s, const member_t* row, uint32_t sequence,
+                         uint8_t wants) noexcept nogil:
+    """Neither this ping nor its ack carries news. The same few members would get all copies."""
+    cdef uint8_t[CLAIM_BYTES_MAX] bytes
+    cdef writer_t writer = writer_of(bytes, CLAIM_BYTES_MAX)
+    cdef ping_t ping
+    cdef addr_t to
+    identity_addr_t(row.identity, &to)
+    own_ping(s, sequence, identity_name(row.identity), &ping)
+    ping.wants = wants if member_can(row, CAN.silence) else 0
+    encode_ping(&writer, &ping)
+    send_directed(s, &to, &writer, False)
+
+
+cdef inline uint16_t milliseconds(int64_t ns) noexcept nogil:
+    """For the field `Within`, in which 0 means that there is none."""
+    return <uint16_t>max(min(ns // MILLISECOND_NS, <int64_t>UINT16_MAX), 1)
+
+
+# --- the listener -------------------------------------------------------------------------------
+
+cdef source_t* source_at(swim_t* s, uint32_t row) noexcept nogil:
+    """NULL if this node expects no pulses from that member. NONE finds a free place."""
+    cdef int at
+    for at in range(WATCHED_MAX):
+        if s.silence.sources[at].row == row:
+            return &s.silence.sources[at]
+    return NULL
+
+
+cdef void source_begin(swim_t* s, uint32_t row) noexcept nogil:
+    """The first ping comes at a random time, or all listeners would ask together ever after."""
+    cdef source_t* source = source_at(s, NONE)
+    cdef int64_t wait_ns = <int64_t>(
+        rng_u64(&s.rng) % <uint64_t>(s.settings.probe_interval_ns // 10 + 1))
+    source.row = row
+    source.sequence = 0
+    source.lag_ns = s.silence.lag_ns
+    source.promised_ns = INT64_MAX
+    source.timer = timers_arm(&s.timers, TIMER_SOURCE, <uint64_t>(source - s.silence.sources),
+                              s.now_ns + wait_ns)
+
+
+cdef void choose_sources(swim_t* s) noexcept nogil:
+    """Listens to the nearest neighbours that answer. The next one replaces a silent one, because
+    its other listeners may be silent, too."""
+    cdef uint32_t[WATCHED_MAX] rows
+    cdef uint32_t count = 0, i
+    cdef const member_t* row
+    cdef source_t* source
+    for i in range(0 if s.retires else s.neighbours.found.count):
+        row = row_at(s, s.neighbours.found.rows[i])
+        if count < WATCHED_MAX and row.identity != NULL and is_up(row) and not is_silent(row):
+            rows[count] = row.number
+            count += 1
+    for i in range(WATCHED_MAX):
+        source = &s.silence.sources[i]
+        if not is_among(rows, count, source.row):
+            timers_stop(&s.timers, &source.timer)
+            source.row = NONE
+    for i in range(count):
+        if source_at(s, rows[i]) == NULL:
+            source_begin(s, rows[i])
+
+
+cdef uint8_t pulses_wanted(swim_t* s, uint32_t row, uint32_t sequence) noexcept nogil:
+    """What a ping with that number asks the member for. Its acks count as pulses from now on."""
+    cdef source_t* source = source_at(s, row)
+    if source == NULL:
+        return WANTS_ACK
+    source.sequence = sequence
+    return <uint8_t>(PULSES_MAX - rng_below(&s.rng, PULSES_MAX // 4))
+
+
+cdef void note_lag(const swim_t* s, int64_t* lag_ns, int64_t sample_ns) noexcept nogil:
+    """The lag rises with one late answer, and falls slowly."""
+    lag_ns[0] = max(min(sample_ns, s.settings.silence_timeout_ns), lag_ns[0] - lag_ns[0] // 8)
+
+
+cdef void hear_pulse(swim_t* s, source_t* source, uint16_t within) noexcept nogil:
+    cdef int64_t wait_ns = within * MILLISECOND_NS
+    cdef bint promised = source.promised_ns != INT64_MAX
+    if source.promised_ns < s.now_ns:
+        note_lag(s, &source.lag_ns, s.now_ns - source.promised_ns)
+    source.promised_ns = s.now_ns + wait_ns if within else INT64_MAX
+    if within:
+        wait_ns += max(wait_ns // 50, 5 * MILLISECOND_NS, 3 * source.lag_ns // 2)
+    elif not promised:                 # the member sends single acks; else this was its last pulse
+        wait_ns = s.settings.probe_interval_ns
+    timers_rearm(&s.timers, source.timer, s.now_ns + wait_ns)
+
+
+cdef void source_spare(swim_t* s, source_t* source) noexcept nogil:
+    """The member answers, but its datagrams do not reach this node. Its other listeners will do."""
+    source.sequence = 0
+    source.promised_ns = INT64_MAX
+    timers_rearm(&s.timers, source.timer, s.now_ns + SPARED_PROBES * s.settings.probe_interval_ns)
+
+
+# --- the source ---------------------------------------------------------------------------------
+
+cdef void send_pulse(swim_t* s, const addr_t* to, uint32_t sequence, bint more) noexcept nogil:
+    cdef uint8_t[64] bytes
+    cdef writer_t writer = writer_of(bytes, 64)
+    cdef ack_t ack
+    memset(&ack, 0, sizeof(ack))
+    ack.seq_no = sequence
+    ack.within = milliseconds(s.settings.probe_interval_ns) if more else 0
+    encode_ack(&writer, &ack)
+    send_directed(s, to, &writer, False)
+
+
+cdef void plan_pulse(swim_t* s) noexcept nogil:
+    """Pulses are spread evenly, so the first listener misses one soon after this node stops."""
+    cdef silence_t* silence = &s.silence
+    cdef int64_t round_ns = milliseconds(s.settings.probe_interval_ns) * MILLISECOND_NS
+    if silence.pulse_timer < 0 and silence.listener_count:
+        silence.pulse_timer = timers_arm(&s.timers, TIMER_PULSE, 0,
+                                         s.now_ns + round_ns // silence.listener_count)
+
+
+cdef void begin_pulses(swim_t* s, const addr_t* to, const ping_t* ping) noexcept nogil:
+    """Answers the ping of a member that says what it wants."""
+    cdef silence_t* silence = &s.silence
+    cdef uint32_t at = 0
+    while at < silence.listener_count and not addr_equal(&silence.listeners[at].address, to):
+        at += 1
+    cdef bint more = ping.wants > WANTS_ACK and at < LISTENERS_MAX
+    if more:
+        silence.listeners[at].address = to[0]
+        silence.listeners[at].sequence = ping.seq_no
+        silence.listeners[at].left = min(ping.wants, <uint8_t>PULSES_MAX)
+        silence.listener_count = max(silence.listener_count, at + 1)
+        plan_pulse(s)
+    send_pulse(s, to, ping.seq_no, more)
+
+
+cdef void pulse(swim_t* s) noexcept nogil:
+    """The next listener gets its pulse. After its last one it keeps its turn for one round, in
+    which it may ask for more."""
+    cdef silence_t* silence = &s.silence
+    cdef uint32_t at = silence.listener_turn % silence.listener_count
+    cdef listener_t* listener = &silence.listeners[at]
+    silence.pulse_timer = -1
+    if listener.left:
+        listener.left -= 1
+        send_pulse(s, &listener.address, listener.sequence, listener.left > 0)
+        silence.listener_turn = at + 1
+    else:
+        silence.listener_count -= 1
+        memmove(listener, &listener[1], (silence.listener_count - at) * sizeof(listener_t))
+        silence.listener_turn = at
+    plan_pulse(s)

@@ -1,0 +1,165 @@
+# verdicts.pxi: a member's silence begins and ends.
+#
+# An inquiry begins it. An ack ends it, so the member needs to know nothing of all this, and may be
+# one of Go. The node that found the silence goes on pinging the member. Other nodes ping it when
+# they get a packet from it, and now and then in case they have missed the news.
+#
+# Each beginning and each end raises the member's turn by one, and news with a higher turn wins.
+
+cdef enum:
+    ASK_AGAIN_PROBES = 10              # probe intervals between the pings of those other nodes
+
+
+cdef inline int64_t finder_pause_ns(const swim_t* s) noexcept nogil:
+    return 3 * s.settings.silence_timeout_ns // 2
+
+
+cdef void plan_asking(swim_t* s) noexcept nogil:
+    if s.silence.ask_timer < 0 and s.silence.count:
+        s.silence.ask_timer = timers_arm(&s.timers, TIMER_ASK_SILENT, 0,
+                                         s.now_ns + finder_pause_ns(s))
+
+
+cdef void set_turn(swim_t* s, member_t* row, case_t* case, uint32_t turn) noexcept nogil:
+    """Stores the turn, and keeps the member's mark and the count in step with it."""
+    cdef bint before = case_is_open(case)
+    case.turn = turn
+    case.turned_ns = s.now_ns
+    case.row = row.number
+    if case_is_open(case) != before:
+        row.flags ^= MEMBER_SILENT
+        s.table.changes += 1
+        s.silence.count += -1 if before else 1
+        choose_sources(s)
+        plan_asking(s)
+
+
+cdef void take_turn(swim_t* s, member_t* row, case_t* case, uint32_t turn,
+                    slice_t by) noexcept nogil:
+    """The same, and tells the user what has changed."""
+    cdef bint before = case_is_open(case)
+    set_turn(s, row, case, turn)
+    if case_is_open(case) and not before:
+        s.stats[STAT_SILENCES] += 1
+        case.asked_ns = s.now_ns - s.settings.silence_timeout_ns
+        case.pause_ns = s.settings.probe_interval_ns * (
+            ASK_AGAIN_PROBES + rng_below(&s.rng, ASK_AGAIN_PROBES // 2))
+        tell_member(s, EVENT_SILENT, row, by)
+        if s.delegate != NULL:
+            s.delegate.silent(s)
+    elif before and not case_is_open(case):
+        s.stats[STAT_SILENCES_ENDED] += 1
+        case.strikes = min(strikes_of(s, case) + 1, STRIKES_MAX)
+        case.struck_ns = s.now_ns
+        tell_member(s, EVENT_ANSWERS, row, slice_nil())
+
+
+cdef void announce_turn(swim_t* s, member_t* row, case_t* case) noexcept nogil:
+    """This node has found that the member is silent, or that it answers again."""
+    cdef silence_news_t news
+    news.node = identity_name(row.identity)
+    news.from_ = identity_name(s.identity)
+    news.incarnation = row.incarnation
+    news.turn = case.turn + 1
+    case.incarnation = row.incarnation
+    take_turn(s, row, case, news.turn, news.from_)
+    spread_silence(s, &news)
+
+
+cdef void found_silent(swim_t* s, member_t* row) noexcept nogil:
+    cdef case_t* case = case_of(s, row)
+    if case != NULL:
+        announce_turn(s, row, case)
+        case.pause_ns = finder_pause_ns(s)
+
+
+cdef void found_answering(swim_t* s, member_t* row) noexcept nogil:
+    if is_silent(row):
+        announce_turn(s, row, case_find(s, row))
+
+
+cdef void hear_silence(swim_t* s, const silence_news_t* news) noexcept nogil:
+    """Another node says that a member is silent, or answers again."""
+    cdef uint32_t index = find_row(s, news.node)
+    cdef member_t* row
+    cdef case_t* case
+    if not name_readable(news.from_):
+        count_drop(s, DROP_NAME)
+        return
+    if index == s.self_row:
+        s.silence.missed = s.silence.count > 0
+        return
+    if index == NONE or not s.settings.silence_timeout_ns or just_woke(s):
+        return
+    row = row_at(s, index)
+    case = case_of(s, row) if is_up(row) else NULL
+    if case == NULL or news.turn <= case.turn:
+        return
+    if news.turn & 1 and is_older(news.incarnation, row.incarnation):
+        if not case_is_open(case):
+            set_turn(s, row, case, news.turn + 1)      # the member has spoken since
+        return
+    case.incarnation = news.incarnation
+    take_turn(s, row, case, news.turn, news.from_)
+    spread_silence(s, news)
+
+
+cdef void silent_spoke(swim_t* s, member_t* row) noexcept nogil:
+    """An alive claim about a silent member was accepted. All nodes get it, so each ends the silence
+    by itself."""
+    cdef case_t* case = case_find(s, row)
+    if is_newer(row.incarnation, case.incarnation):
+        take_turn(s, row, case, case.turn + 1, slice_nil())
+
+
+cdef void close_case(swim_t* s, member_t* row) noexcept nogil:
+    """The member is gone, which its own event says."""
+    cdef case_t* case = case_find(s, row)
+    if is_silent(row):
+        set_turn(s, row, case, case.turn + 1)
+
+
+# --- asking a silent member ---------------------------------------------------------------------
+
+cdef inline uint32_t case_sequence(const case_t* case) noexcept nogil:
+    """An ack names the row, and is not taken for one of a later silence."""
+    return SEQUENCE_SILENT | (case.turn >> 1 & 15) * MEMBERS_MAX | case.row % MEMBERS_MAX
+
+
+cdef void ask_silent(swim_t* s, case_t* case) noexcept nogil:
+    case.asked_ns = s.now_ns
+    send_bare_ping(s, row_at(s, case.row), case_sequence(case), WANTS_ACK)
+
+
+cdef void ask_all_silent(swim_t* s) noexcept nogil:
+    """Pings the silent members whose time has come."""
+    cdef case_t* case = s.silence.cases
+    cdef uint32_t left = 0 if s.retires else SILENT_ASKED_MAX
+    s.silence.ask_timer = -1
+    while case != NULL:
+        s.work -= 1
+        if s.silence.missed and case.pause_ns > finder_pause_ns(s):
+            case.asked_ns = s.now_ns - case.pause_ns
+        if left and case_is_open(case) and s.now_ns - case.asked_ns >= case.pause_ns:
+            left -= 1
+            ask_silent(s, case)
+        case = case.next
+    s.silence.missed = False
+    plan_asking(s)
+
+
+cdef void heard_silent(swim_t* s, const addr_t* peer) noexcept nogil:
+    """A packet came. If its sender is silent, it is pinged: it may send, but not hear."""
+    cdef uint32_t index = places_find(&s.places, &s.table, peer)
+    cdef case_t* case
+    if index != NONE and is_silent(row_at(s, index)):
+        case = case_find(s, row_at(s, index))
+        if s.now_ns - case.asked_ns >= s.settings.silence_timeout_ns:
+            ask_silent(s, case)
+
+
+cdef void silent_acked(swim_t* s, uint32_t sequence) noexcept nogil:
+    cdef uint32_t index = sequence % MEMBERS_MAX
+    cdef member_t* row = row_at(s, index) if index < s.table.used else NULL
+    if row != NULL and is_silent(row) and case_sequence(case_find(s, row)) == sequence:
+        found_answering(s, row)

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 import pytest
 
+import gossip
 from gossip.servers.dns import wire
 from gossip.servers.dns.answers import answer
 from tests.dns.pool import NODES, Instance, Pool
@@ -275,3 +276,12 @@ def test_a_node_without_an_agent_can_be_at_a_host_name():
         assert texts(ask(name, pool=pool).answer) == {f"{name}. CNAME db.example.com."}
     found = texts(ask("db.service.consul", "SRV", pool).answer)
     assert found == {"db.service.consul. SRV 1 1 5432 db.example.com."}
+
+
+def test_a_silent_node_is_left_out_while_another_one_is_left() -> None:
+    pool = Pool({"web": WEB})
+    member = gossip.Member("a", gossip.Address("127.0.0.1", 7946), silent=True)
+    pool.catalog.learn_members(gossip.MemberSilent(member, "b"))
+    for name, address in (("web", "127.0.0.9"), ("v1.web", "127.0.0.1")):
+        found = ask(f"{name}.service.consul", pool=pool).answer
+        assert [record.address for each in found for record in each] == [address]

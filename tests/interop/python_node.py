@@ -29,6 +29,8 @@ _KINDS: dict[type, str] = {
     gossip.MemberSuspected: "suspected",
     gossip.SuspicionConfirmed: "confirmed",
     gossip.MemberRefuted: "refuted",
+    gossip.MemberSilent: "silent",
+    gossip.MemberAnswers: "answers",
     gossip.MemberFailed: "failed",
     gossip.MemberLeft: "left",
 }

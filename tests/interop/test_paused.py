@@ -49,3 +49,20 @@ async def test_a_node_stopped_for_fifteen_seconds_fails_and_rejoins() -> None:
         await pool.all_see(pool.nodes)
         assert paused.count("failed", "gone") == 0
         assert [node.count("failed", "gone") for node in others] == [1] * 5
+
+
+@pytest.mark.cell(6, seconds=12)
+async def test_a_stopped_go_member_is_silent_until_it_runs_again() -> None:
+    # So much patience that it does not fail meanwhile, however busy the machine is.
+    async with Pool(Shape(go=3, python=3, timings=replace(LAN, suspicion_mult=30))) as pool:
+        await pool.join_all(twice=True)
+        paused = pool.go[0]
+        since = {node: node.now() for node in pool.python}
+        paused.pause()
+        for node in pool.python:
+            await node.saw("silent", LAN.failed_within(6), since[node], name=paused.name)
+        paused.resume()
+        for node in pool.python:
+            await node.saw("answers", LAN.failed_within(6), since[node], name=paused.name)
+        assert [node.count("failed", "gone") for node in pool.nodes] == [0] * 6
+        assert not [line for node in pool.go for line in node.log if "not supported" in line]

@@ -6,6 +6,7 @@
 import asyncio
 import json
 import os
+import signal
 import sys
 import time
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -241,6 +242,23 @@ async def test_a_quick_restart_is_told_by_nodes_that_know_processes(release):
             told = [event["name"] for event in node.events if event.kind == "failed"]
             assert told in ([], [] if node.release == FIRST else ["n6"])
         pool.no_old_node_complained()
+
+
+@pytest.mark.cell(SIZE, seconds=30)
+async def test_new_nodes_find_a_silent_member_of_either_release_and_old_ones_notice_nothing():
+    async with pool_of(SECOND, old={1, 2, 3}) as pool:
+        await everything_reaches_everybody(pool, "first")
+        for name in ("n3", "n6"):
+            victim, others = pool.nodes[name], [pool.nodes["n4"], pool.nodes["n5"]]
+            since = {node: len(node.events) for node in others}
+            victim.signal(signal.SIGSTOP)
+            for node in others:
+                await node.saw("silent", LAN.failed_within(SIZE), since[node], name=name)
+            victim.signal(signal.SIGCONT)
+            await pool.all_see_all()
+        for node in pool.nodes.values():
+            dropped = await node.call("dropped")
+            assert not dropped.keys() & {"unknown_type", "decode"}, node.name
 
 
 @pytest.mark.cell(SIZE + 1, seconds=60)

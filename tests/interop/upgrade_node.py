@@ -19,6 +19,8 @@ KINDS = {
     gossip.MemberLeft: "left",
     gossip.MemberReaped: "reaped",
 }
+if hasattr(gossip, "MemberSilent"):
+    KINDS |= {gossip.MemberSilent: "silent", gossip.MemberAnswers: "answers"}
 
 
 def write(**line):
@@ -62,6 +64,8 @@ async def carry_out(node, do, *, name="", payload="", reliable=False, tags=None)
             return await node.ping(name)
         case "members":
             return {member.name: str(member.status) for member in node.members()}
+        case "dropped":
+            return {reason: count for reason, count in node.stats().dropped.items() if count}
         case "leave":
             await node.leave()
 

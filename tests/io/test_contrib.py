@@ -198,6 +198,8 @@ async def test_a_bare_memberlist_has_the_same_series() -> None:
     assert names[0] == names[1]
     assert {re.split(r"[{]", name)[0] for name in names[0]} == {
         "gossip_members",
+        "gossip_members_silent",
+        "gossip_silences_total",
         "gossip_health_score",
         "gossip_member_events_total",
         "gossip_probes_total",

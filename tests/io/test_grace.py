@@ -97,3 +97,11 @@ async def test_a_running_node_takes_the_argument_and_checks_it() -> None:
         for wrong in (-1, "5", None, True):
             with pytest.raises(gossip.ArgumentError, match="grace must be a number of seconds"):
                 a.events(grace=wrong)
+
+
+async def test_who_was_told_of_a_silence_is_told_that_it_is_over() -> None:
+    hub, events = listening(gossip.MemberSilent, gossip.MemberAnswers)
+    hub.publish(gossip.MemberSilent(replace(WEB, silent=True), "web-2"))
+    hub.publish(FAILED)
+    hub.publish(BACK)
+    assert await told(hub, events) == [gossip.MemberAnswers(BACK.member)]

@@ -29,6 +29,8 @@ LINES: list[tuple[gossip.Event, str]] = [
     (gossip.MemberUpdated(BARE), "updated    web-2 at [2001:db8::7]:7946"),
     (gossip.MemberSuspected(WEB, "web-2"), "suspected  web-1, by web-2"),
     (gossip.SuspicionConfirmed(WEB, "n3"), "confirmed  web-1's suspicion, by n3"),
+    (gossip.MemberSilent(WEB, "web-2"), "silent     web-1, says web-2"),
+    (gossip.MemberAnswers(WEB), "answers    web-1"),
     (gossip.MemberRefuted(WEB), "refuted    web-1 is alive (incarnation 3)"),
     (
         gossip.MemberFailed(WEB, "web-2", 2, 4.25),

@@ -209,3 +209,14 @@ def test_a_ring_is_forgotten_with_who_holds_it() -> None:
     assert len(node._hub._active()) == before + 3
     del rings
     assert len(node._hub._active()) == before
+
+
+def test_a_silent_member_keeps_its_keys_but_another_can_answer_for_it() -> None:
+    ring = ring_of("a", "b", "c")
+    line = [one.name for one in ring.replicas("key", 3)]
+    for name, answering in zip(line, [*line[1:], line[0]], strict=True):
+        tell(ring._node, events.MemberSilent(member(name, silent=True), "a"))
+        assert (ring.owner("key").name, ring.owner("key").silent) == (line[0], True)
+        assert ring.owner("key", answering=True).name == answering
+    tell(ring._node, events.MemberAnswers(member(line[2])))
+    assert ring.owner("key", answering=True).name == line[2]

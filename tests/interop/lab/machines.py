@@ -23,6 +23,7 @@ class Machines:
         self._spaces: list[str] = []
         self._ports = count(1)
         self._networks: set[str] = set()
+        self._cables: dict[str, list[tuple[str, str]]] = {}  # of each machine: port, network
 
     def __enter__(self) -> Self:
         try:
@@ -55,6 +56,12 @@ class Machines:
         """What a command begins with that is to run on a machine."""
         return ["ip", "netns", "exec", f"{self._name}-{name}"]
 
+    def cables(self, name: str, *, plugged: bool) -> None:
+        """Without its cables, what a machine sends is lost, and so is what is sent to it."""
+        for port, network in self._cables[f"{self._name}-{name}"]:
+            bridge = ("master", network) if plugged else ("nomaster",)
+            run("ip", "-n", self._spaces[0], "link", "set", port, *bridge)
+
     def _add(self, name: str) -> str:
         space = f"{self._name}-{name}"
         run("ip", "netns", "add", space)
@@ -68,6 +75,7 @@ class Machines:
             self._networks.add(network)
             run("ip", "-n", hub, "link", "add", network, "type", "bridge")
             run("ip", "-n", hub, "link", "set", network, "up")
+        self._cables.setdefault(space, []).append((port, network))
         link = ("link", "add", interface, "type", "veth", "peer", "name", port, "netns", hub)
         run("ip", "-n", space, *link)
         run("ip", "-n", hub, "link", "set", port, "master", network, "up")

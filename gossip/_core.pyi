@@ -171,7 +171,7 @@ class MemberTable:
         vsn: bytes = ...,
         state: int = 0,
         now: int = 0,
-        flags: int = 0,
+        own: bool = False,
     ) -> int: ...
     def choose(self, k: int, states: int = 1) -> list[int]: ...
     def counts(self) -> list[int]: ...
@@ -482,8 +482,8 @@ class Serf:
 
         The query ends early when all of `awaited` have answered or are gone; by default these are
         `nodes`, or every member. Once one has answered, only a `patient` query waits for silent
-        ones. With `acks_answer` an ack counts as an answer. Raises ValueError
-        if the query is too long, RuntimeError if too many are running (Serf §11).
+        ones. With `acks_answer` an ack counts as an answer. Raises ValueError if the query is too
+        long, RuntimeError if too many are running (Serf §11).
         """
 
     def cancel_query(self, id: int) -> None:

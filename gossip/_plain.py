@@ -24,13 +24,12 @@ class Plain:
         Bytes that are text become that text, others `{"$hex": "ff80"}`. An address is "host:port".
         Fields that mean nothing outside this process are left out.
         """
+        return {name: plain(value) for name, value in self._shown().items()}
+
+    def _shown(self) -> dict[str, Any]:
         names = (field.name for field in fields(self))  # type: ignore[arg-type]
-        return {
-            name: plain(getattr(self, name))
-            for name in names
-            if name not in self._left_out
-            and (name not in self._only_if_true or getattr(self, name))
-        }
+        values = ((name, getattr(self, name)) for name in names if name not in self._left_out)
+        return {name: value for name, value in values if name not in self._only_if_true or value}
 
 
 def plain(value: object) -> Any:

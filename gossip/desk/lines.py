@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import fields
 from enum import Enum
 from typing import Any
 
@@ -41,8 +40,7 @@ def to_json(value: object) -> Json:
             return [to_json(item) for item in value]
     if not isinstance(value, Plain):
         raise TypeError(f"{type(value).__name__} has no JSON form")
-    names = (field.name for field in fields(value))  # type: ignore[arg-type]
-    return {name: to_json(getattr(value, name)) for name in names if name not in value._left_out}
+    return {name: to_json(each) for name, each in value._shown().items()}
 
 
 def event_to_json(event: gossip.Event) -> dict[str, Json]:

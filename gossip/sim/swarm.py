@@ -122,8 +122,8 @@ class Told:
 
 
 def run(seed: int, seconds: int = 300, *, crash_evidence: bool = True) -> Report:
-    """One run; raises `Violation`. In each third pool some learn nothing from refusals, as older
-    versions and library nodes do; without `crash_evidence` nobody does."""
+    """One run; raises `Violation`. In each third pool some learn nothing from refusals and know no
+    silence, as older versions and library nodes do; without `crash_evidence` all are such."""
     draws = Pool(0, lan(), seed)
     size = 3 + draws.random.below(8) if draws.random.below(3) else 3 + draws.random.below(62)
     report = Report(seed, size, serf=has_serf(seed))
@@ -138,7 +138,8 @@ def run(seed: int, seconds: int = 300, *, crash_evidence: bool = True) -> Report
     )
     for number in range(size):
         knows = crash_evidence and (seed % 3 > 0 or not draws.random.below(2))
-        pool.settings_of[number] = {**pool.settings, "crash_evidence": int(knows)}
+        lacking = {} if knows else {"crash_evidence": 0, "silence_timeout_ns": 0}
+        pool.settings_of[number] = {**pool.settings, "crash_evidence": 1, **lacking}
     faults.end_all(draws)
     pool.engine.delay("uniform", 100_000, 2 * MILLISECOND)
     pool.boot()

@@ -17,6 +17,7 @@ Fact = tuple[str, bytes]
 SUSPICION_MULT = 4
 MAX_MULT = 6
 PROBE_INTERVAL = SECOND
+LAST_CALL = SECOND // 2
 GONE = ("dead", "left")
 
 
@@ -27,9 +28,14 @@ class Suspicion:
     low: int
     high: int
     accusers: set[bytes] = field(default_factory=set)
+    not_before: int = 0  # a late confirmation leaves the suspect the time of the last call
 
     @property
     def deadline(self) -> int:
+        return max(self._timeout, self.not_before)
+
+    @property
+    def _timeout(self) -> int:
         confirmations = len(self.accusers) - 1
         if self.k < 1:
             return self.started + self.low
@@ -138,6 +144,7 @@ class Model:
 
     def _confirm(self, name: bytes, suspicion: Suspicion, accuser: bytes) -> list[Fact]:
         if len(suspicion.accusers) - 1 < suspicion.k:
+            suspicion.not_before = min(suspicion.deadline, self.now + LAST_CALL)
             suspicion.accusers.add(accuser)
         return self._expire(name) if suspicion.deadline <= self.now else []
 

@@ -6,7 +6,17 @@ import gossip
 from gossip._translate import members_of
 
 ROWS = [
-    (b"m-%d" % number, bytes((10, 0, number >> 8, number & 255)), 7946, b"", bytes(6), 0, 1, 0)
+    (
+        b"m-%d" % number,
+        bytes((10, 0, number >> 8, number & 255)),
+        7946,
+        b"",
+        bytes(6),
+        0,
+        1,
+        0,
+        False,
+    )
     for number in range(20_000)
 ]
 

@@ -146,8 +146,8 @@ def test_a_struct_may_come_as_an_array_in_declaration_order() -> None:
     everything = {"SeqNo": 5, "Node": "n", "SourceAddr": {"$hex": "0a000001"}, "SourcePort": 9}
     array = "05a16ec4040a00000109"
     assert body_of("0094" + array) == everything
-    all_fields = everything | {"SourceNode": "m", "Watch": 1}
-    assert body_of("0097" + array + "a16d" + "01" + "93010203") == all_fields
+    all_fields = everything | {"SourceNode": "m", "Watch": 1, "Wants": 2}
+    assert body_of("0098" + array + "a16d" + "0102" + "93010203") == all_fields
     assert body_of("00dc0002" + "05a16e") == {"SeqNo": 5, "Node": "n"}
     assert body_of("0090") == {}
 

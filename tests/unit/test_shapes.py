@@ -7,7 +7,7 @@ import pytest
 from gossip import _translate
 from tests.sim.shapes import check, shapes
 
-ROW = (b"a", bytes(4), 7946, b"", bytes(6), 0, 1, 0)
+ROW = (b"a", bytes(4), 7946, b"", bytes(6), 0, 1, 0, False)
 
 
 def test_nothing_that_the_core_tells_is_a_tuple_of_anything() -> None:

@@ -47,6 +47,14 @@ def test_a_ping_gets_at_most_sixteen_pulses_and_a_stranger_none() -> None:
     assert len(solo.messages("ackResp", to=stranger)) == 1
 
 
+def test_a_member_that_has_left_gets_no_more_pulses() -> None:
+    solo = start()
+    listener = able(solo, "listener")
+    solo.hear(wanting(listener, 16), wire.dead(listener.name, 1, listener.name), source=listener)
+    solo.run_for(5 * SECOND)
+    assert len(solo.messages("ackResp", to=listener)) == 1
+
+
 def test_a_seventeenth_listener_gets_a_single_ack() -> None:
     solo = start()
     listeners = [able(solo, f"listener-{number}") for number in range(17)]

@@ -10,7 +10,6 @@ from gossip._core import MEMBER_ROW_BYTES, STATE_NAMES, Identities, MemberTable
 
 ALIVE, SUSPECT, DEAD, LEFT = (STATE_NAMES[name] for name in ("alive", "suspect", "dead", "left"))
 PENDING, REFUSED = STATE_NAMES["pending"], STATE_NAMES["refused"]
-SELF = 1
 ANY = 0b111111
 
 
@@ -98,7 +97,7 @@ def test_a_round_removes_only_those_dead_or_left_for_longer_than_the_time() -> N
 
 def test_a_round_never_removes_the_node_itself() -> None:
     table = table_of(2)
-    me = table.add(b"me", flags=SELF)
+    me = table.add(b"me", own=True)
     table.set_state(me, LEFT, 0)
     assert walk(table, 2**62, 1) == 0
     assert table.find(b"me") == me

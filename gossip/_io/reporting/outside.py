@@ -130,7 +130,7 @@ def _member(node: dict[str, Any]) -> Member:
     versions = _bytes(node["Vsn"]).ljust(6, b"\0")
     place = _bytes(node["Addr"]), node["Port"]
     row = _bytes(node["Name"]), *place, meta, versions, node["State"], node["Incarnation"], 0
-    return member_of(row, decode_tags(meta) if versions[5] >= _SERF_SINCE else None)
+    return member_of((*row, False), decode_tags(meta) if versions[5] >= _SERF_SINCE else None)
 
 
 def _bytes(shown: Any) -> bytes:

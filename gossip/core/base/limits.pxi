@@ -49,7 +49,7 @@ cdef enum:
     RESTART_STEP = 10                # run unknown: an incarnation so much higher is a new one
 
     # Silence.
-    NEIGHBOURS_MAX = 8               # members kept ready to replace silent ones as sources of pulses
+    NEIGHBOURS_MAX = 8               # members kept ready to send pulses, if nearer ones are silent
     PULSES_MAX = 16                  # acks that one ping can ask for, beside the first
     LISTENERS_MAX = 16               # members that get pulses from a node
     INQUIRIES_MAX = 8                # members that a node inquires about at the same time

@@ -163,7 +163,7 @@ cdef class MemberTable:
 
     def add(
         self, bytes name, *, bytes addr=b"\x7f\0\0\1", uint16_t port=7946, bytes meta=b"",
-        bytes vsn=b"\1\5\2\0\0\0", uint8_t state=STATE_ALIVE, int64_t now=0, uint8_t flags=0,
+        bytes vsn=b"\1\5\2\0\0\0", uint8_t state=STATE_ALIVE, int64_t now=0, bint own=False,
     ) -> int:
         cdef identity_t* identity = self.intern(name, addr, port, meta, vsn)
         cdef uint32_t row
@@ -172,7 +172,8 @@ cdef class MemberTable:
         row = table_add(&self.table, identity, &self.rng, state, now)
         if row == NONE:
             raise MemoryError
-        table_row(&self.table, row).flags = flags
+        if own:
+            self.table.own = row
         return row
 
     def find(self, bytes name) -> int | None:

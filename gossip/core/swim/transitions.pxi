@@ -1,8 +1,8 @@
 # transitions.pxi: what follows when a member's state changes. No other file sets a state.
 #
-# The consequences always come in one order: the state, healing, the index of addresses, the
-# neighbours, the event, and the end of the suspicion. Healing comes before the event, because Serf's
-# layer may know that a failed member was about to leave: then nobody calls it.
+# The consequences always come in one order: the state, the index of addresses, the features, the
+# event, and the end of the suspicion. Healing comes before the event, because Serf's layer may know
+# that a failed member was about to leave: then nobody calls it.
 
 cdef void end_suspicion(swim_t* s, member_t* row) noexcept nogil:
     if row.suspicion != NONE:

@@ -254,4 +254,5 @@ cdef void silence_forget(swim_t* s, member_t* row) noexcept nogil:
     if s.settings.silence_timeout_ns:
         inquiry_end(s, inquiry_about(s, row.number))
         close_case(s, row)
+        end_pulses(s, row)
         choose_sources(s)

@@ -147,6 +147,16 @@ cdef void begin_pulses(swim_t* s, const addr_t* to, const ping_t* ping) noexcept
     send_pulse(s, to, ping.seq_no, more)
 
 
+cdef void end_pulses(swim_t* s, const member_t* row) noexcept nogil:
+    """The member is gone. Its place among the listeners is freed in its next turn."""
+    cdef addr_t address
+    cdef uint32_t at
+    identity_addr_t(row.identity, &address)
+    for at in range(s.silence.listener_count):
+        if addr_equal(&s.silence.listeners[at].address, &address):
+            s.silence.listeners[at].left = 0
+
+
 cdef void pulse(swim_t* s) noexcept nogil:
     """The next listener gets its pulse. After its last one it keeps its turn for one round, in
     which it may ask for more."""

@@ -220,6 +220,12 @@ def test_nobody_answers_for_a_node_that_is_not_there(seed: int) -> None:
         node.start()
     cluster.crash(1)
     call = cluster[0].join(1)
+    cluster.advance(9)
+    assert not call.over
+    cluster.advance(2)
+    assert call.error == "timed out while connecting"
+    cluster[1].start()
+    cluster.kill(1)
+    call = cluster[0].join(1)
     cluster.advance(1)
-    assert call.over
     assert call.error == "connection refused"

@@ -11,6 +11,9 @@ from .clusters import started
 from .engine_run import Pool
 from .settings import MILLISECOND, SECOND
 
+ONLY_PROBES = {"crash_evidence": 0, "silence_timeout_ns": 0}
+"""Else more pings follow, which are refused as well."""
+
 
 def refusals(pool: Pool, number: int) -> int:
     """How often a node was told that its datagrams were refused."""
@@ -26,7 +29,7 @@ def say(pool: Pool, source: int, target: int, count: int = 1) -> None:
 
 
 def test_a_killed_process_refuses_datagrams_and_a_crashed_one_swallows_them(seed: int) -> None:
-    pool = Pool(2, seed, crash_evidence=0)  # else a probe follows, refused as well
+    pool = Pool(2, seed, **ONLY_PROBES)
     pool.crash(1)
     say(pool, 0, 1)
     assert refusals(pool, 0) == 0
@@ -38,7 +41,7 @@ def test_a_killed_process_refuses_datagrams_and_a_crashed_one_swallows_them(seed
 
 
 def test_a_dying_process_swallows_datagrams_until_its_port_is_closed(seed: int) -> None:
-    pool = Pool(2, seed, crash_evidence=0)
+    pool = Pool(2, seed, **ONLY_PROBES)
     pool.kill(1, 100 * MILLISECOND)
     say(pool, 0, 1)
     assert refusals(pool, 0) == 0
@@ -67,7 +70,7 @@ def test_a_process_that_came_back_refuses_nothing(seed: int) -> None:
 
 @pytest.mark.parametrize("rejects", [True, False])
 def test_a_firewall_refuses_or_swallows_one_way_only(rejects: bool) -> None:
-    pool = Pool(2, 1)
+    pool = Pool(2, 1, silence_timeout_ns=0)
     pool.engine.link(0, 1, datagrams=False, streams=False, rejects=rejects)
     say(pool, 0, 1)
     say(pool, 1, 0)

@@ -19,6 +19,7 @@ from ipaddress import ip_address
 from typing import NamedTuple
 
 from gossip.catalog import Catalog, Health, Instance
+from gossip.catalog.records import unless_alone
 from gossip.catalog.table import ANYTHING, Topic, of_node, of_service
 from gossip.servers.dns import wire
 from gossip.servers.dns.wire import ASKED, Answer, Code, Found, Question, Type
@@ -126,11 +127,10 @@ def _service_in(labels: Sequence[str]) -> tuple[str, str]:
 
 def _of_service(labels: Sequence[str], kind: int, view: View) -> Answer | None:
     name, tag = _service_in(labels)
-    instances = [
-        each
-        for each in view.catalog.find(name)
-        if each.status is not Health.CRITICAL and (not tag or tag in map(str.lower, each.tags))
-    ]
+    known = view.catalog.instances(of_service(name))
+    tagged = [each for each in known if not tag or tag in map(str.lower, each.tags)]
+    usable = Health.PASSING, Health.WARNING
+    instances = [each for each in unless_alone(tagged, *usable) if each.status in usable]
     if not instances:
         return None
     if kind == Type.SRV:

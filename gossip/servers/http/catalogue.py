@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeAlias, TypeVar
 
@@ -19,6 +19,7 @@ from gossip.catalog import (
     of_service,
     of_takers,
 )
+from gossip.catalog.records import unless_alone
 from gossip.servers.http import shapes
 from gossip.servers.http.reading import Refusal, flag
 from gossip.servers.http.requests import Pool, Request, Routes, Waited
@@ -98,30 +99,33 @@ def _health_of_service(pool: Pool, catalog: Catalog, request: Request) -> Any:
 def _instances(
     pool: Pool, catalog: Catalog, request: Request, passing: bool = False
 ) -> list[Instance]:
-    return _wanted(pool, request, catalog.find(request.rest, passing=passing))
+    return _wanted(pool, request, catalog.instances(of_service(request.rest)), passing)
 
 
 def _takers(pool: Pool, catalog: Catalog, request: Request) -> Any:
     index = catalog.index_of(of_takers(request.rest))
-    found = _wanted(pool, request, catalog.takers(request.rest))
+    found = _wanted(pool, request, catalog.instances(of_takers(request.rest)))
     return request.chosen((shapes.row(each, pool.datacenter, index) for each in found), shapes.ROW)
 
 
 def _health_of_takers(pool: Pool, catalog: Catalog, request: Request) -> Any:
     index = catalog.index_of(of_takers(request.rest))
-    found = catalog.takers(request.rest, passing=flag(request.query, "passing"))
+    found = catalog.instances(of_takers(request.rest))
     entries = []
-    for each in _wanted(pool, request, found):
+    for each in _wanted(pool, request, found, flag(request.query, "passing")):
         entries.append(shapes.entry(each, pool.datacenter, index))
         if request.query.get("near") == "_agent":  # by it a proxy tells which are about as near
             entries[-1]["Distance"] = pool.services.node.distance(each.node)
     return request.chosen(entries, shapes.ENTRY)
 
 
-def _wanted(pool: Pool, request: Request, found: list[Instance]) -> list[Instance]:
+def _wanted(
+    pool: Pool, request: Request, found: Sequence[Instance], passing: bool = False
+) -> list[Instance]:
     if request.tags:
         found = [each for each in found if request.tags <= {*map(str.lower, each.tags)}]
-    wanted = [each for each in found if request.wants(each.host)]
+    found = unless_alone([each for each in found if request.wants(each.host)], Health.PASSING)
+    wanted = [each for each in found if not passing or each.status is Health.PASSING]
     return _nearest(pool, request, wanted, lambda each: each.node)
 
 

@@ -12,6 +12,7 @@ from gossip._sim import PORT
 from gossip._translate import packed
 from gossip._udp import WAITING
 from gossip._virtual.host import HERE
+from gossip.errors import ClosedError
 from gossip.members import Address
 
 if TYPE_CHECKING:
@@ -103,3 +104,5 @@ class VirtualDriver(Driver):
             self._closed = True
             self._port.detach()
             self.layer.abandon()
+            self.hub.close()  # for the test, which may wait there
+            self.requests.fail_all(ClosedError("the process of this node has ended"))

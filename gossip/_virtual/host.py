@@ -22,6 +22,7 @@ class Process:
         held: the callbacks that came while it did not run.
         remains: what its machine cleans up at its end, such as connections. Each is told whether
             the machine still runs.
+        handlers: what the program wants to be called with a signal.
     """
 
     def __init__(self, host: Host) -> None:
@@ -31,11 +32,20 @@ class Process:
         self.held: list[Callable[[], object]] = []
         self.remains: dict[Callable[[bool], None], None] = {}  # a set that keeps its order
         self.tasks: dict[asyncio.Task[Any], None] = {}
+        self.handlers: dict[int, Any] = {}
         self.main: asyncio.Task[None] | None = None
         self.node: Any = None
         self.begun = asyncio.Event()
         self.context = contextvars.copy_context()
         self.context.run(HERE.set, self)
+
+    def signal(self, number: int) -> None:
+        """Calls the handler of a signal. Without one the program is cancelled."""
+        handler = self.handlers.get(number)
+        if callable(handler):
+            handler(number, None)
+        elif self.main is not None:
+            self.main.cancel()
 
     def end(self) -> None:
         self.over = True
@@ -65,6 +75,7 @@ class Host:
         self.clock = 0.0
         self.program = program
         self.powered = True
+        self.outages = 0
         self.process = Process(self)
 
     @property

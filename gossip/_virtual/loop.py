@@ -173,8 +173,13 @@ class Loop(asyncio.SelectorEventLoop, Simulated):
         self.call_later(slept, lambda: None if future.done() else settle())
         return future
 
-    def add_signal_handler(self, *_: Any) -> None:  # type: ignore[override]
-        pass  # no signal comes to a simulated process
+    def add_signal_handler(  # type: ignore[override]
+        self, sig: int, callback: Any, *args: Any
+    ) -> None:
+        HERE.get().handlers[sig] = lambda *_: callback(*args)
+
+    def remove_signal_handler(self, sig: int) -> bool:
+        return HERE.get().handlers.pop(sig, None) is not None
 
     # Nodes.
 

@@ -17,6 +17,8 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from importlib import import_module
+from importlib.util import find_spec
 from typing import Any, NoReturn
 
 from gossip._virtual.host import HERE
@@ -24,6 +26,8 @@ from gossip._virtual.loop import Loop, refusal
 from gossip._virtual.network import SECOND
 from gossip._virtual.tcp import failure
 from gossip.sim.simulation import BEGIN
+
+SLEEP_MAX = 3600
 
 
 def monotonic_ns(loop: Loop) -> int:
@@ -44,6 +48,8 @@ def sleep(loop: Loop, seconds: float) -> None:
     if loop.slept is None:
         raise refusal("time.sleep on the event loop", "use asyncio.sleep, or world.stall")
     loop.slept += seconds
+    if loop.slept > SLEEP_MAX:
+        raise refusal("a thread that waits for others", "nothing else runs until it returns")
 
 
 def getaddrinfo(
@@ -66,6 +72,26 @@ def bind(loop: Loop, sock: socket.socket, place: Any) -> None:
         raise failure(errno.EADDRNOTAVAIL)
 
 
+def get_handler(loop: Loop, number: int) -> Any:
+    return HERE.get().handlers.get(number, signal.SIG_DFL)
+
+
+def set_handler(loop: Loop, number: int, handler: Any) -> Any:
+    before, HERE.get().handlers[number] = get_handler(loop, number), handler
+    return before
+
+
+def of_anyio() -> list[tuple[object, str, Callable[..., Any]]]:
+    """FastAPI gives what is not async to anyio, which has threads of its own."""
+
+    async def run_sync(loop: Loop, function: Any, *arguments: Any, **_: Any) -> Any:
+        return await loop.run_in_executor(None, function, *arguments)
+
+    if find_spec("anyio") is None:
+        return []
+    return [(import_module("anyio.to_thread"), "run_sync", run_sync)]
+
+
 def refuse(what: str, instead: str) -> Callable[..., NoReturn]:
     def refused(*_: object, **__: object) -> NoReturn:
         raise refusal(what, instead)
@@ -76,6 +102,11 @@ def refuse(what: str, instead: str) -> Callable[..., NoReturn]:
 def stand_ins(seed: int) -> list[tuple[object, str, Callable[..., Any]]]:
     """Owner, name, and what is called instead, with the loop as its first argument."""
     draws = random.Random(f"system {seed}")
+    real_seed = random.Random.seed
+
+    def reseed(_: Loop, own: random.Random, a: Any = None, version: int = 2) -> None:
+        real_seed(own, draws.getrandbits(64) if a is None else a, version)
+
     no_socket = refuse("a real socket", "use asyncio's connections, or a client built on them")
     no_process = refuse("another process", "give its work to a host, with world.start")
     return [
@@ -96,7 +127,10 @@ def stand_ins(seed: int) -> list[tuple[object, str, Callable[..., Any]]]:
             (socket.socket, name, no_socket)
             for name in ("connect", "connect_ex", "listen", "sendto")
         ),
-        (signal, "signal", lambda _, number, handler: signal.getsignal(number)),
+        (random.Random, "seed", reseed),
+        (signal, "signal", set_handler),
+        (signal, "getsignal", get_handler),
+        (signal, "raise_signal", lambda _, number: HERE.get().signal(number)),
         (
             threading.Thread,
             "start",
@@ -104,6 +138,7 @@ def stand_ins(seed: int) -> list[tuple[object, str, Callable[..., Any]]]:
         ),
         (subprocess.Popen, "__init__", no_process),
         (os, "fork", no_process),
+        *of_anyio(),
     ]
 
 

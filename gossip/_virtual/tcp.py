@@ -68,13 +68,14 @@ class Connection(asyncio.Transport):
         super().__init__({"socket": sock, **names})
         self._loop, self._network = asyncio.get_running_loop(), network
         self._host, self._process = host, host.process
+        self._outages = host.outages
         self._protocol: Any = None
         self._unsent: deque[Segment] = deque()
         self._arrived: deque[Segment] = deque()
         self._unread = 0  # of what this end wrote
         self._last_arrival = 0.0
         self._reading, self._writer_waits = True, False
-        self._ended = self._closing = self._gone = False
+        self._ended = self._closing = False
         self._process.remains[self._process_ended] = None
 
     def attach(self, protocol: asyncio.BaseProtocol) -> None:
@@ -160,21 +161,19 @@ class Connection(asyncio.Transport):
             self._in_process(self._protocol.connection_lost, error)
 
     def _process_ended(self, powered: bool) -> None:
-        if not powered:
-            self._unsent.clear()
-            self._gone = True
         self.close()
 
     # The machine.
 
     def _send(self, segment: Segment) -> None:
-        if not self._gone:
-            self._unsent.append(segment)
-            if len(self._unsent) == 1:
-                self._transmit(0)
+        self._unsent.append(segment)
+        if len(self._unsent) == 1:
+            self._transmit(0)
 
     def _transmit(self, tries: int) -> None:
         network, source, target = self._network, self._host, self.peer._host
+        if self._outages != source.outages:  # its machine has forgotten the connection
+            self._unsent = deque(each for each in self._unsent if each == RESET and source.powered)
         while self._unsent and network.connects(source, target):
             if network.loses(source, target):
                 break
@@ -184,7 +183,6 @@ class Connection(asyncio.Transport):
             self._in_system(self._last_arrival, self.peer._arrive, self._unsent.popleft())
         if self._unsent and tries == TRIES:
             self._unsent.clear()
-            self._gone = True
             self._lose(failure(errno.ETIMEDOUT))
         elif self._unsent:
             pause = min(FIRST_PAUSE * 2**tries, LAST_PAUSE)
@@ -198,7 +196,6 @@ class Connection(asyncio.Transport):
             self._arrived.append(segment)
             self._in_process(self._read)
         elif isinstance(segment, bytes):  # nobody has this connection any more
-            self._gone = not self._host.powered
             self._send(RESET)
 
     # The process.

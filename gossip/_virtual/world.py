@@ -7,6 +7,7 @@ import functools
 import inspect
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from signal import SIGTERM
 from typing import Any, TypeVar
 
 import gossip.consensus.group
@@ -14,7 +15,7 @@ from gossip._virtual import outside, raft
 from gossip._virtual.host import SYSTEM, Host, Process
 from gossip._virtual.loop import Loop
 from gossip._virtual.network import SECOND, Network
-from gossip.errors import ArgumentError, StateError
+from gossip.errors import ArgumentError, StateError, WrongTypeError
 from gossip.sim.simulation import NotSo
 
 T = TypeVar("T")
@@ -57,9 +58,13 @@ class World:
             raise StateError("a world is played once, and by a function that is not async")
         self._loop = loop = Loop(self._network)
         self._outcome: asyncio.Future[Any] = loop.create_future()
+        loop.set_exception_handler(self._unhandled)
 
         async def tell() -> None:
-            result = await story(self)
+            try:
+                result = await story(self)
+            except asyncio.CancelledError as error:
+                raise StateError("the test was cancelled") from error
             if not self._outcome.done():
                 self._outcome.set_result(result)
 
@@ -70,8 +75,7 @@ class World:
         ):
             try:
                 self._begin(self._add("test", tell))
-                late = NotSo(f"the test did not end within {within:g} s of virtual time")
-                loop.call_later(within, self._fail, late, context=SYSTEM)
+                loop.call_later(within, self._too_late, context=SYSTEM)
                 result: T = loop.run_until_complete(self._outcome)
                 return result
             finally:
@@ -81,6 +85,18 @@ class World:
         if not self._outcome.done():
             error.add_note(f"at {self.now:.3f} s of virtual time, with seed {self.seed}")
             self._outcome.set_exception(error)
+
+    def _too_late(self) -> None:
+        text = f"the test did not end within {self.now:g} s of virtual time"
+        if bare := [host.name for host in self.hosts if not host.process.begun.is_set()]:
+            text += f"; `run` waits for a node, and none was started by {', '.join(bare)}"
+        self._fail(NotSo(text))
+
+    def _unhandled(self, _: object, found: dict[str, Any]) -> None:
+        """An error in a callback, or in a task that nobody waits for. asyncio would only log it."""
+        if "exception" in found:
+            found["exception"].add_note(found["message"])
+            self._fail(found["exception"])
 
     def _end(self, loop: Loop) -> None:
         """Lets all tasks unwind, those of crashed processes too, with no network and no log."""
@@ -169,7 +185,7 @@ class World:
         """Waits until the condition is true, and returns the seconds that it took.
 
         Args:
-            condition: a function without arguments.
+            condition: a function without arguments, async or not.
             within: the most seconds of virtual time to wait.
             step: seconds between two looks.
 
@@ -177,7 +193,7 @@ class World:
             NotSo: the condition was not true in time. It is an AssertionError.
         """
         began = self.now
-        while not condition():
+        while not (await found if inspect.isawaitable(found := condition()) else found):
             if self.now - began >= within:
                 raise NotSo(f"the condition was not true within {within:g} s of virtual time")
             await asyncio.sleep(step)
@@ -186,11 +202,17 @@ class World:
     # Faults of processes and machines.
 
     async def stop(self, host: Host) -> None:
-        """Cancels a program, as Ctrl-C does, and waits for its end. Its node leaves the pool."""
-        main = _process_of(host).main
-        assert main is not None
-        main.cancel()
-        await self.until(lambda: not host.running, within=END_SECONDS, step=0.01)
+        """Sends a program SIGTERM, and waits for its end. One without a handler is cancelled.
+
+        Raises:
+            NotSo: it has not ended after two virtual minutes.
+        """
+        process = _process_of(host)
+        asyncio.get_running_loop().call_soon(process.signal, SIGTERM, context=process.context)
+        try:
+            await self.until(lambda: process.over, within=END_SECONDS, step=0.01)
+        except NotSo:
+            raise NotSo(f"{host.name} has not ended {END_SECONDS:g} s after SIGTERM") from None
 
     def kill(self, host: Host) -> None:
         """Ends a program as `kill -9` does: no `finally` runs, and its machine refuses packets."""
@@ -199,6 +221,7 @@ class World:
     def crash(self, host: Host) -> None:
         """Takes the power from a machine: it falls silent, and what is sent to it vanishes."""
         process, host.powered = _process_of(host), False
+        host.outages += 1
         process.end()
 
     def stall(self, host: Host, seconds: float) -> None:
@@ -266,6 +289,8 @@ class World:
 
 
 def _process_of(host: Host) -> Process:
+    if not isinstance(host, Host):
+        raise WrongTypeError(f"give a host, as `world.run` returns it, not {host!r}")
     if not host.running:
         raise StateError(f"the program of {host.name} does not run")
     return host.process

@@ -94,6 +94,27 @@ async def test_a_crashed_machine_is_silent_and_resets_when_it_is_back(world):
 
 
 @gossip.sim.test(seeds=1)
+async def test_what_a_machine_has_not_sent_is_lost_with_its_power(world):
+    async def call(name):
+        _, writer = await asyncio.open_connection("test", 9)
+        world.partition([], [host])
+        writer.write(b"unsent")
+        writer.close()
+        await asyncio.Event().wait()
+
+    calls = asyncio.Queue()
+    async with await asyncio.start_server(lambda *ends: calls.put_nowait(ends), port=9):
+        host = world.start(call, "caller")
+        reader, writer = await calls.get()
+        world.crash(host)
+        await world.restart(host, wait=False)
+        world.kill(host)
+        world.heal()
+        with closing(writer), pytest.raises(TimeoutError):
+            await asyncio.wait_for(reader.read(), 60)
+
+
+@gossip.sim.test(seeds=1)
 async def test_a_writer_waits_for_a_stalled_reader(world):
     async with echoed(world) as (host, reader, writer):
         world.stall(host, 10)

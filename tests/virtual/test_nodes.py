@@ -79,7 +79,9 @@ async def test_a_stalled_member_fails_and_comes_back(world):
 async def test_a_block_holds_in_one_direction_and_for_nodes_that_start_later(world):
     first, second = await pool(world, 2)
     world.block([first], [second])
+    events = second.node.events(snapshot=False)
     world.kill(second)
+    assert [event async for event in events] == []
     await world.restart(second)
     await asyncio.sleep(30)
     assert seen_by(second) == ["web-1"]

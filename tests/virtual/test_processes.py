@@ -93,6 +93,8 @@ async def test_a_function_for_a_thread_runs_in_place_and_may_sleep(world):
     assert world.now == pytest.approx(600)
     with pytest.raises(ZeroDivisionError):
         await asyncio.to_thread(lambda: 1 / 0)
+    with pytest.raises(gossip.StateError, match="a thread that waits for others"):
+        await asyncio.to_thread(lambda: list(iter(lambda: time.sleep(1), "never")))
 
 
 @gossip.sim.test(seeds=1)
@@ -128,7 +130,13 @@ def test_afterwards_the_machine_is_real_again():
 
 def test_chance_follows_the_seed():
     async def draws(world):
-        return random.random(), os.urandom(8), secrets.token_hex(), uuid.uuid4()
+        return (
+            random.random(),
+            os.urandom(8),
+            secrets.token_hex(),
+            uuid.uuid4(),
+            random.Random().random(),
+        )
 
     one, same, other = (World(seed).play(draws) for seed in (1, 1, 2))
     assert one == same
@@ -152,7 +160,20 @@ def test_an_error_of_a_program_ends_the_test_and_says_where_and_when():
     ]
 
 
+def test_an_error_that_asyncio_would_only_log_ends_the_test():
+    async def story(world):
+        asyncio.get_running_loop().call_later(1, {}.pop, "gone")
+        await asyncio.sleep(2)
+
+    with pytest.raises(KeyError, match="gone"):
+        World().play(story)
+
+
 def test_what_never_comes_fails_in_virtual_time():
+    with pytest.raises(NotSo, match="not true within 60 s"):
+        World().play(lambda world: world.until(lambda: asyncio.sleep(0, result=False)))
+    with pytest.raises(NotSo, match="none was started by db"):
+        World().play(lambda world: world.run(ticks, "db", []), within=50)
     with pytest.raises(NotSo, match="not true within 5 s"):
         World().play(lambda world: world.until(lambda: False, within=5))
     with pytest.raises(NotSo, match="did not end within 50 s"):

@@ -62,6 +62,9 @@ async def test_keys_of_the_fastapi_example_move_when_their_owner_is_killed(world
         await asyncio.sleep(10)
         (heir,) = await owners()
         assert heir in hosts
+        assert len((await client.get(f"http://{heir}/members")).json()) == 3
+    await world.stop(hosts.pop(heir))  # uvicorn handles the signal, and ends the lifespan
+    assert hosts.popitem()[1].node.member(heir).status == "left"
 
 
 @gossip.sim.test(seeds=3)

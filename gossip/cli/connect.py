@@ -20,7 +20,7 @@ from gossip.members import Address
 from gossip.mesh import AgentError
 from gossip.mesh.agent import DEFAULT_URL, Agent
 from gossip.mesh.gateway import Gateway
-from gossip.mesh.machine import Users, forbid_dumps, open_more_files
+from gossip.mesh.machine import Users, forbid_dumps, open_more_files, reuse_memory
 from gossip.mesh.party import split_name
 from gossip.mesh.proxy import Plan, Proxy, Upstream
 
@@ -139,6 +139,7 @@ def command(
         server = Proxy(agent, _plan(given))
     log_to_stderr()
     forbid_dumps()
+    reuse_memory()
     try:
         with asyncio.Runner(loop_factory=_fastest_loop()) as runner:
             code = runner.run(_live(server, given["argv"], wait))

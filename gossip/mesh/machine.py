@@ -1,4 +1,4 @@
-"""What a proxy asks of its machine: who may use its ports, and where its program listens."""
+"""What a proxy asks of its machine: who may use its ports, where its program listens, limits."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from gossip.errors import ConfigError
 from gossip.members import Address
 
 _PR_SET_DUMPABLE = 4
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
 _LISTENING = "0A"
 
 
@@ -73,6 +74,16 @@ def forbid_dumps() -> None:
     """No core dump holds the private key, and no other process of this user can read it here."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, 0, 0, 0, 0)
+
+
+def reuse_memory() -> None:
+    """Keeps glibc from giving each large buffer back to the kernel, and asking for it again.
+
+    The page faults of that took up to half of the processor time of a busy call.
+    """
+    if sys.platform == "linux" and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)):
+        mallopt(_M_MMAP_THRESHOLD, 2 << 20)
+        mallopt(_M_TRIM_THRESHOLD, 8 << 20)
 
 
 def open_more_files() -> None:

@@ -155,6 +155,8 @@ async def test_the_token_of_a_service_does_nothing_else(tmp_path):
         passing = [(REGISTER, {"Name": "mesh-gateway", "Kind": "mesh-gateway"}), ("agent/members",)]
         assert await refused(a, passing + OF_DB[:3], X_Consul_Token="gate") == OF_DB[:3]
         assert await refused(a, passing, X_Consul_Token="db") == passing
+        posing = [(REGISTER, {"Name": "web", "ID": "x", "Kind": "mesh-gateway"})]
+        assert await refused(a, posing, X_Consul_Token="gate") == posing
         assert await refused(a, OF_DB, X_Consul_Token="read") == OF_DB
         server = a.context.servers["http"]
         index = (await a.ask(LEAF + "db?token=db")).index

@@ -43,8 +43,8 @@ def _check_owner(request: Request, one: Service | None) -> None:
     """A proxy belongs to its service. Its name must say so: else it could take that of another."""
     if one is None:
         return
-    of = one.stands_for or one.name
-    request.check_is(one.kind if one.kind == "mesh-gateway" else of)
+    of = one.kind if one.kind == "mesh-gateway" else one.stands_for or one.name
+    request.check_is(of)
     if one.name.lower() not in (f"{of.lower()}{ending}" for ending in _ENDINGS):
         request.check_is(one.name)
 

@@ -20,6 +20,9 @@ from gossip.servers.http.requests import Act, Pool, Reply, Request, Routes, repl
 
 _ENDINGS = "", "-proxy", "-sidecar-proxy", "-connect"
 
+_OF_THE_AGENT = "serfHealth", "_node_maintenance", "_service_maintenance:"
+"""How the ids of the agent's own checks begin."""
+
 
 async def _register(pool: Pool, request: Request) -> None:
     given = accepted(service(parsed(request.body), scripts=pool.scripts))
@@ -50,10 +53,14 @@ def _check_owner(request: Request, one: Service | None) -> None:
 
 
 def _check_kinds(request: Request, kinds: Iterable[Kind]) -> None:
-    """With these a service could act as the agent's user, whom proxies and others may trust."""
-    if request.scope is not None and any(isinstance(each, HTTP | Script) for each in kinds):
-        text = "a service cannot register checks with HTTP or Args: use TTL or TCP, or a file"
-        raise Refusal(403, f"Permission denied: {text}")
+    """With these a service could act as the agent's user, whom proxies and others may trust; or
+    keep the agent from beginning a maintenance."""
+    for each in () if request.scope is None else kinds:
+        if isinstance(each, HTTP | Script):
+            text = "a service cannot register checks with HTTP or Args: use TTL or TCP, or a file"
+            raise Refusal(403, f"Permission denied: {text}")
+        if each.id.startswith(_OF_THE_AGENT):
+            raise Refusal(403, f"Permission denied: the check {_quoted(each.id)} is the agent's")
 
 
 async def _deregister(pool: Pool, request: Request) -> None:

@@ -103,8 +103,11 @@ class Catalog:
         return self._find(of_service(name), tag, passing)
 
     def takers(self, name: str, *, passing: bool = False) -> list[Instance]:
-        """Who takes calls for a service by mutual TLS: its proxies, and instances that can."""
-        return self._find(of_takers(name), None, passing)
+        """Who takes calls for a service by mutual TLS: its proxies, and instances that can.
+
+        Only those of members count. Gateways rely on that, as anybody can invent another node.
+        """
+        return [each for each in self._find(of_takers(name), None, passing) if each.host.port]
 
     def _find(self, topic: Topic, tag: str | None, passing: bool) -> list[Instance]:
         found = self._found.get(topic)

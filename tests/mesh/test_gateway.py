@@ -103,6 +103,23 @@ async def test_only_live_members_and_given_networks_are_called(caplog) -> None:
         assert await answer_to(for_pods.wan, first_message()) == b"\x16\x03"
 
 
+async def test_a_node_without_an_agent_cannot_pose_as_a_member() -> None:
+    heard = []
+
+    async def note(reader, writer) -> None:
+        heard.append(await reader.read(1))
+
+    outside = gossip.Address(own_loopback(2), 0)
+    async with agent() as a, program(note, outside) as at, gateway(a) as strict:
+        shared = a.node.state.shared  # as any member can write them
+        shared["external/x/node/"] = b'{"Address":"%s"}' % at.host.encode()
+        shared["external/x/check/serfHealth"] = b'{"Name":"x","Status":"passing"}'
+        shared["external/x/service/db"] = b'{"Name":"db","Port":%d,"Native":true}' % at.port
+        await until(lambda: a.context.catalogue.find("db", passing=True))
+        assert await answer_to(strict.wan, first_message()) == b""
+        assert heard == []
+
+
 async def test_nothing_more_passes_until_the_answer_begins_as_tls() -> None:
     heard, first, hello = asyncio.Queue(), asyncio.Event(), first_message()
 

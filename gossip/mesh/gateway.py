@@ -15,6 +15,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_address
 from math import inf
 from time import monotonic
 from typing import Any
+from urllib.parse import quote
 
 from gossip._tls.hello import ANSWER_BYTES, HELLO_BYTES_MAX, begins_as_tls, hello_in, server_in
 from gossip._tls.names import Name, target_in
@@ -182,8 +183,9 @@ class Gateway:
             return False
 
     async def _gateways_of(self, datacenter: str) -> list[Address]:
-        found = []
-        for each in await self._ask(f"health/service/{GATEWAY}?passing&dc={datacenter}"):
+        found, known = [], await self._ask("catalog/datacenters")
+        spelt = next((each for each in known if each.lower() == datacenter), datacenter)
+        for each in await self._ask(f"health/service/{GATEWAY}?passing&dc={quote(spelt)}"):
             with suppress(ValueError):
                 found.append(Address.parse((each["Service"]["Meta"] or {}).get("wan", "")))
         return random.sample(found, len(found))

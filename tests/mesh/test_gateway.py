@@ -20,6 +20,7 @@ from gossip.mesh.gateway import Gateway
 from gossip.mesh.sockets import connected
 
 from ..http import test_elsewhere
+from ..http.signing import NEXT, secret
 from ..io.nodes import own_loopback
 from ..tls.test_transport import first_message
 from .pool import (
@@ -73,6 +74,25 @@ async def test_a_call_crosses_datacentres_whose_rules_count(tmp_path: Path, monk
         elsewhere = Name("db", "dc2").host
         assert await answer_to(near.address, first_message(elsewhere)) == b"\x16\x03"
         assert await answer_to(near.wan, first_message(elsewhere)) == b""
+
+
+async def test_a_datacentre_is_found_however_its_name_is_spelt(tmp_path: Path) -> None:
+    wan = {"wan": str(ANYWHERE), "wan_key_file": secret(tmp_path, "wan", NEXT)}
+    async with agent("l", datacenter="London", **wan) as london:
+        wan["wan_join"] = [str(london.context.elsewhere.node.address)]
+        async with agent("b", datacenter="Beijing", **wan) as beijing:
+            await beijing.until("catalog/datacenters", b'["Beijing","London"]')
+            await london.until("catalog/datacenters", b'["London","Beijing"]')
+            async with (
+                gateway(beijing) as near,
+                gateway(london),
+                program() as local,
+                proxy(london, "db", local=local),
+                proxy(beijing, "web", "db.London") as web,
+            ):
+                hello = first_message(Name("db", "london").host)
+                assert await answer_to(near.address, hello) == b"\x16\x03"
+                assert await said(web.upstreams["db.London"]) == b"hi"
 
 
 async def test_a_caller_that_cannot_reach_an_instance_goes_by_a_gateway(monkeypatch) -> None:

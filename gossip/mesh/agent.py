@@ -59,8 +59,8 @@ class Agent:
             self._head = f"Host: {parts.netloc}\r\n".encode("ascii")
         except ValueError:
             raise ConfigError({"http": f"write {DEFAULT_URL}, not {url!r}"}) from None
-        if token_file is not None:
-            self._head += b"X-Consul-Token: %s\r\n" % _token_in(token_file)
+        self._token_file = token_file
+        self._token = _token_line(token_file)
         try:
             is_secure = parts.scheme == "https"
             self._tls = ssl.create_default_context(cafile=ca_file) if is_secure else None
@@ -79,8 +79,13 @@ class Agent:
                 try:
                     data = b"" if body is None else json.dumps(body).encode()
                     head = f"{method} /v1/{path} HTTP/1.0\r\nContent-Length: {len(data)}\r\n"
-                    writer.write(head.encode() + self._head + b"\r\n" + data)
+                    writer.write(head.encode() + self._head + self._token + b"\r\n" + data)
                     return await _read(reader, path)
+                except AgentError as error:
+                    if error.status == 403:  # the token may have been replaced in its file
+                        with suppress(ConfigError):
+                            self._token = _token_line(self._token_file)
+                    raise
                 finally:
                     writer.transport.abort()
 
@@ -167,6 +172,11 @@ async def _read(reader: asyncio.StreamReader, path: str) -> Answer:
         text = one_line(data[:500].decode(errors="replace").strip())
         raise AgentError(f"the agent refuses {path.partition('?')[0]}: {text}", status)
     return Answer(json.loads(data or b"null"), headers)
+
+
+def _token_line(file: str | PathLike[str] | None) -> bytes:
+    """Raises ConfigError."""
+    return b"" if file is None else b"X-Consul-Token: %s\r\n" % _token_in(file)
 
 
 def _token_in(file: str | PathLike[str]) -> bytes:

@@ -8,6 +8,7 @@ import socket
 import ssl
 from collections import Counter
 from contextlib import AsyncExitStack, nullcontext, suppress
+from functools import partial
 
 import pytest
 
@@ -17,11 +18,27 @@ from gossip._tls.names import Name
 from gossip._tls.transport import reset_at_close
 from gossip._tls.users import Owner
 from gossip.mesh import AgentError, machine, places, registration, sockets, supply
+from gossip.mesh.agent import Agent as Client
 from gossip.mesh.machine import Users, exposed
 from gossip.mesh.places import Instances, Place, in_turn
+from gossip.mesh.proxy import Plan, Proxy
 
+from ..http.signing import secret
 from ..io.nodes import SERF, own_loopback
-from .pool import agent, call, echo, exchanged, named, program, proxy, rule, said, until
+from .pool import (
+    agent,
+    call,
+    echo,
+    exchanged,
+    named,
+    program,
+    proxy,
+    rule,
+    said,
+    started,
+    until,
+    url_of,
+)
 
 DB = Name("db", "dc1")
 SIGNATURE = b"\r\n\r\n\x00\r\nQUIT\n"
@@ -174,6 +191,21 @@ async def test_denials_and_calls_outlive_an_agent_that_has_lost_its_rules(caplog
                 await asyncio.sleep(0)
             await rule(a, "allow", "*")
             await until(lambda: not refusal(db, "evil"))
+
+
+async def test_a_proxy_follows_the_rules_after_its_token_was_replaced(tmp_path) -> None:
+    full, own = secret(tmp_path, "full", "full"), secret(tmp_path, "db", "old")
+    async with (
+        agent(http_token_file=full, http_service_token_file=[f"db={own}"]) as a,
+        program() as local,
+        started(Proxy(Client(url_of(a), own), Plan("db", local=local))) as db,
+    ):
+        secret(tmp_path, "db", "new")
+        a.context.servers["http"].take("full", "", {"db": "new"})
+        for source in "web", "job":  # the first can come by a question from before
+            path = f"connect/intentions/exact?source={source}&destination=db&token=full"
+            await a.ask(path, {"Action": "deny"})
+            await until(partial(refusal, db, source))
 
 
 async def test_no_call_fails_while_the_key_is_replaced(monkeypatch) -> None:

@@ -45,7 +45,8 @@ class Agent:
         self._read = read
         self._settings = read()
         own, config = self._settings.own, self._settings.node()
-        self._reloads = reloads or own.log_file is not None
+        files = own.log_file, own.service_key_file, own.service_roots_file
+        self._reloads = reloads or any(files) or bool(own.http_service_token_file)
         self._log_handler = self._log_to(own)
         self._settings.tell(_log)
         self._is_free = self._settings.kind is Kind.FREE

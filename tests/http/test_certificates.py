@@ -11,6 +11,7 @@ from cryptography.x509 import load_pem_x509_certificate
 import gossip
 from gossip._tls import signer
 from gossip._tls.authority import Authority, pem_of
+from gossip.agent import living
 from gossip.agent.config.sources import gather
 from gossip.agent.parts import Context
 from gossip.agent.table import BESIDE, apply, made, running
@@ -102,6 +103,18 @@ async def test_with_a_service_key_only_its_roots_count_and_a_reload_reads_them(t
             secret(tmp_path, "key", key)
             with pytest.raises(gossip.ConfigError, match=said):
                 made(BESIDE, context)
+
+
+def test_an_agent_without_a_file_of_settings_can_read_those_of_services_again(tmp_path):
+    def reload(**flags):
+        flags |= {"bind": LOOPBACK, "http": LOOPBACK, "serve": "off"}
+        return living.Agent(lambda: gather(flags, environment={}), reloads=False).context.reload
+
+    (tmp_path / "roots").write_text(root_of(SERVICE))
+    assert reload(service_key_file=secret(tmp_path, "key", SERVICE))
+    assert reload(service_roots_file=tmp_path / "roots")
+    assert reload(http_service_token_file=[f"db={secret(tmp_path, 'token', 'db')}"])
+    assert not reload()
 
 
 async def test_a_sidecar_comes_and_goes_with_its_service_and_survives_a_restart(tmp_path):

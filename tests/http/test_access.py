@@ -48,6 +48,9 @@ OF_ROOT = [
     (REGISTER, {"Name": "db", "Check": {"HTTP": "http://127.0.0.1:1/", "Interval": "1h"}}),
     ("agent/check/register", {"Name": "disk", "TTL": "1h"}),
     ("agent/check/register", {"Name": "x", "TTL": "1h", "ServiceID": "web"}),
+    (REGISTER, {"Name": "db", "Check": {"CheckID": "_node_maintenance", "TTL": "1h"}}),
+    (REGISTER, {"Name": "db", "Check": {"CheckID": "_service_maintenance:x", "TTL": "1h"}}),
+    ("agent/check/register", {"Name": "serfHealth", "TTL": "1h", "ServiceID": "db"}),
     ("agent/check/fail/service:web", b""),
     ("agent/check/deregister/service:web", b""),
     ("agent/service/maintenance/web?enable=true", b""),
@@ -155,6 +158,8 @@ async def test_the_token_of_a_service_does_nothing_else(tmp_path):
         passing = [(REGISTER, {"Name": "mesh-gateway", "Kind": "mesh-gateway"}), ("agent/members",)]
         assert await refused(a, passing + OF_DB[:3], X_Consul_Token="gate") == OF_DB[:3]
         assert await refused(a, passing, X_Consul_Token="db") == passing
+        posing = [(REGISTER, {"Name": "web", "ID": "x", "Kind": "mesh-gateway"})]
+        assert await refused(a, posing, X_Consul_Token="gate") == posing
         assert await refused(a, OF_DB, X_Consul_Token="read") == OF_DB
         server = a.context.servers["http"]
         index = (await a.ask(LEAF + "db?token=db")).index

@@ -20,6 +20,7 @@ from gossip.mesh.gateway import Gateway
 from gossip.mesh.sockets import connected
 
 from ..http import test_elsewhere
+from ..http.signing import NEXT, secret
 from ..io.nodes import own_loopback
 from ..tls.test_transport import first_message
 from .pool import (
@@ -75,6 +76,25 @@ async def test_a_call_crosses_datacentres_whose_rules_count(tmp_path: Path, monk
         assert await answer_to(near.wan, first_message(elsewhere)) == b""
 
 
+async def test_a_datacentre_is_found_however_its_name_is_spelt(tmp_path: Path) -> None:
+    wan = {"wan": str(ANYWHERE), "wan_key_file": secret(tmp_path, "wan", NEXT)}
+    async with agent("l", datacenter="London", **wan) as london:
+        wan["wan_join"] = [str(london.context.elsewhere.node.address)]
+        async with agent("b", datacenter="Beijing", **wan) as beijing:
+            await beijing.until("catalog/datacenters", b'["Beijing","London"]')
+            await london.until("catalog/datacenters", b'["London","Beijing"]')
+            async with (
+                gateway(beijing) as near,
+                gateway(london),
+                program() as local,
+                proxy(london, "db", local=local),
+                proxy(beijing, "web", "db.London") as web,
+            ):
+                hello = first_message(Name("db", "london").host)
+                assert await answer_to(near.address, hello) == b"\x16\x03"
+                assert await said(web.upstreams["db.London"]) == b"hi"
+
+
 async def test_a_caller_that_cannot_reach_an_instance_goes_by_a_gateway(monkeypatch) -> None:
     ways = proxies.ways
     async with program(lambda reader, _: reader.read()) as silent:
@@ -101,6 +121,23 @@ async def test_only_live_members_and_given_networks_are_called(caplog) -> None:
         assert await answer_to(strict.wan, first_message()) == b""
         assert logged(caplog, "no instance is at a live member; see --allow-network") == 1
         assert await answer_to(for_pods.wan, first_message()) == b"\x16\x03"
+
+
+async def test_a_node_without_an_agent_cannot_pose_as_a_member() -> None:
+    heard = []
+
+    async def note(reader, writer) -> None:
+        heard.append(await reader.read(1))
+
+    outside = gossip.Address(own_loopback(2), 0)
+    async with agent() as a, program(note, outside) as at, gateway(a) as strict:
+        shared = a.node.state.shared  # as any member can write them
+        shared["external/x/node/"] = b'{"Address":"%s"}' % at.host.encode()
+        shared["external/x/check/serfHealth"] = b'{"Name":"x","Status":"passing"}'
+        shared["external/x/service/db"] = b'{"Name":"db","Port":%d,"Native":true}' % at.port
+        await until(lambda: a.context.catalogue.find("db", passing=True))
+        assert await answer_to(strict.wan, first_message()) == b""
+        assert heard == []
 
 
 async def test_nothing_more_passes_until_the_answer_begins_as_tls() -> None:
@@ -133,7 +170,7 @@ async def test_a_first_message_that_names_no_service_goes_nowhere(caplog) -> Non
     async with agent() as a, gateway(a) as gate:
         for data in (*map(first_message, hosts), b"GET / HTTP/1.0\r\n\r\n"):
             assert await answer_to(gate.address, data) == b""
-        assert not gate._answers
+        assert list(gate._answers) == ["catalog/datacenters"]
     assert logged(caplog, "it names no service") == 1
     assert logged(caplog, "it does not speak TLS") == 1
 

@@ -20,6 +20,9 @@ from gossip.servers.http.requests import Act, Pool, Reply, Request, Routes, repl
 
 _ENDINGS = "", "-proxy", "-sidecar-proxy", "-connect"
 
+_OF_THE_AGENT = "serfHealth", "_node_maintenance", "_service_maintenance:"
+"""How the ids of the agent's own checks begin."""
+
 
 async def _register(pool: Pool, request: Request) -> None:
     given = accepted(service(parsed(request.body), scripts=pool.scripts))
@@ -43,17 +46,21 @@ def _check_owner(request: Request, one: Service | None) -> None:
     """A proxy belongs to its service. Its name must say so: else it could take that of another."""
     if one is None:
         return
-    of = one.stands_for or one.name
-    request.check_is(one.kind if one.kind == "mesh-gateway" else of)
+    of = one.kind if one.kind == "mesh-gateway" else one.stands_for or one.name
+    request.check_is(of)
     if one.name.lower() not in (f"{of.lower()}{ending}" for ending in _ENDINGS):
         request.check_is(one.name)
 
 
 def _check_kinds(request: Request, kinds: Iterable[Kind]) -> None:
-    """With these a service could act as the agent's user, whom proxies and others may trust."""
-    if request.scope is not None and any(isinstance(each, HTTP | Script) for each in kinds):
-        text = "a service cannot register checks with HTTP or Args: use TTL or TCP, or a file"
-        raise Refusal(403, f"Permission denied: {text}")
+    """With these a service could act as the agent's user, whom proxies and others may trust; or
+    keep the agent from beginning a maintenance."""
+    for each in () if request.scope is None else kinds:
+        if isinstance(each, HTTP | Script):
+            text = "a service cannot register checks with HTTP or Args: use TTL or TCP, or a file"
+            raise Refusal(403, f"Permission denied: {text}")
+        if each.id.startswith(_OF_THE_AGENT):
+            raise Refusal(403, f"Permission denied: the check {_quoted(each.id)} is the agent's")
 
 
 async def _deregister(pool: Pool, request: Request) -> None:

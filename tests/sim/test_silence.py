@@ -95,6 +95,27 @@ def test_stalls_make_members_silent_and_fail_nobody(seed: int) -> None:
     assert outcome.silences > 5
 
 
+def test_a_pool_of_which_a_third_stalls_again_and_again_soon_stops_telling(seed: int) -> None:
+    pool = at_rest(30, seed)
+    silences = []
+    for _ in range(10):
+        before = pool.engine.counts()["silent"]
+        for node in range(10):
+            pool.engine.pause(node, 2_500_000_000)
+        pool.run(4 * SECOND)
+        silences.append(pool.engine.counts()["silent"] - before)
+    assert silences[0] >= 10 * 20
+    assert sum(silences[5:]) < silences[0]
+
+
+def test_all_know_soon_that_a_third_of_the_pool_is_gone(seed: int) -> None:
+    pool = at_rest(100, seed)
+    for node in range(30):
+        pool.crash(node)
+    pool.run(3 * SECOND)
+    assert {swim.stats()["members_silent"] for swim in pool.swims[30:]} == {30}
+
+
 @pytest.mark.parametrize("victim", [0, 29], ids=["without", "with"])
 def test_members_without_the_ability_are_found_too_and_hear_nothing_of_it(victim: int) -> None:
     times = []

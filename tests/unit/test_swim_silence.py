@@ -101,6 +101,20 @@ def test_the_highest_turn_wins_and_is_passed_on_once(turns: list[int], events: l
     assert [each["Turn"] for each in solo.messages("silence", to=other)] == rising
 
 
+def test_a_storm_of_news_takes_few_packets_and_ends_with_the_latest_turns() -> None:
+    solo = start()
+    other, subjects = able(solo, "other"), solo.members(10)
+    for turn in range(1, 21):
+        for subject in subjects:
+            solo.hear(news(subject, turn))
+            solo.run_for(10 * MILLISECOND)
+    solo.run_for(SECOND)
+    bursts = [each for each in solo.packets(to=other) if each.messages[0].kind == "silence"]
+    assert len(bursts) <= 6 + 3 * 3
+    latest = {each["Node"]: each["Turn"] for each in solo.messages("silence", to=other)}
+    assert latest == {subject.name.decode(): 20 for subject in subjects}
+
+
 def test_a_newer_incarnation_ends_a_silence_and_outweighs_older_news() -> None:
     solo = start()
     subject = solo.member("subject")

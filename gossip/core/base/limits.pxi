@@ -63,6 +63,9 @@ cdef enum:
     ALARMS_MAX = 5                   # each doubles the time that all have
     SILENCE_CASES_MAX = 8192         # members that are silent, or were lately
     SILENCE_NEWS_MAX = 32            # messages about them in one packet
+    BURSTS_SPARE = 6                 # times in a row that a node passes such messages on at once
+    BURSTS_PER_PROBE = 3             # in a probe interval after that, unless a packet is full
+    SILENCES_ENDED_PER_SECOND = 4    # more of them count as a false alarm
     SILENT_ASKED_MAX = 64            # silent members that are pinged at once
 
     # Questions.

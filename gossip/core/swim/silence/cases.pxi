@@ -2,7 +2,8 @@
 #
 # Nobody can tell a lost host from one that stands still for a moment. So a member that answered
 # after a silence gets more time in the next inquiry: a strike. A node that often troubles others in
-# vain may be the slow one itself, and gives all members more time: an alarm.
+# vain may be the slow one itself, and gives all members more time: an alarm. So does a node that
+# sees many silences end at once, because more verdicts would only add to the load of such a pool.
 
 cdef enum:
     STRIKE_SECONDS = 600               # after which one strike is forgiven

@@ -3,6 +3,11 @@
 # This news is worthless after a few seconds, and only members with the ability understand it. So it
 # has no place in the gossip queues: each node passes it on once, in a burst. The burst goes to as
 # many random members as a claim would, and to the node's neighbours, so chance leaves nobody out.
+# After a few bursts in a row the news waits, so that a packet carries much of it.
+
+cdef inline int64_t burst_price_ns(const swim_t* s) noexcept nogil:
+    return s.settings.probe_interval_ns // BURSTS_PER_PROBE
+
 
 cdef bint wants_silence(void* context, const member_t* row, uint32_t index) noexcept nogil:
     """Silent members get the news, too: one that only stands still reads it later."""
@@ -45,10 +50,29 @@ cdef void send_burst(swim_t* s) noexcept nogil:
     silence.news_count = 0
     silence.news_bytes = 0
     silence.told_ns = s.now_ns
+    silence.rested_ns = min(max(silence.rested_ns, s.now_ns) + burst_price_ns(s),
+                            s.now_ns + BURSTS_SPARE * burst_price_ns(s))
 
 
-cdef void spread_silence(swim_t* s, const silence_news_t* news) noexcept nogil:
-    """Passes news on at once. What follows within a few milliseconds shares the next burst."""
+cdef void drop_news_about(silence_t* silence, uint32_t row) noexcept nogil:
+    """A higher turn takes the place of one that still waits."""
+    cdef uint32_t at = 0, offset = 0
+    while at < silence.news_count and silence.subjects[at] != row:
+        offset += silence.lengths[at]
+        at += 1
+    if at == silence.news_count:
+        return
+    silence.news_count -= 1
+    silence.news_bytes -= silence.lengths[at]
+    memmove(&silence.news[offset], &silence.news[offset + silence.lengths[at]],
+            silence.news_bytes - offset)
+    for at in range(at, silence.news_count):
+        silence.lengths[at] = silence.lengths[at + 1]
+        silence.subjects[at] = silence.subjects[at + 1]
+
+
+cdef void spread_silence(swim_t* s, const member_t* row, const silence_news_t* news) noexcept nogil:
+    """Adds news about a member to the next burst."""
     cdef silence_t* silence = &s.silence
     cdef uint8_t[CLAIM_BYTES_MAX] bytes
     cdef writer_t writer = writer_of(bytes, CLAIM_BYTES_MAX)
@@ -59,13 +83,16 @@ cdef void spread_silence(swim_t* s, const silence_news_t* news) noexcept nogil:
     if length + COMPOUND_PART_BYTES > room:
         count_drop(s, DROP_OUT_FULL)
         return
+    drop_news_about(silence, row.number)
     if (silence.news_count == SILENCE_NEWS_MAX or room < length + silence.news_bytes
             + COMPOUND_PART_BYTES * (<int64_t>silence.news_count + 1)):
         send_burst(s)
     memcpy(&silence.news[silence.news_bytes], bytes, length)
     silence.lengths[silence.news_count] = <uint16_t>length
+    silence.subjects[silence.news_count] = row.number
     silence.news_count += 1
     silence.news_bytes += <uint32_t>length
     if silence.news_timer < 0:
-        silence.news_timer = timers_arm(&s.timers, TIMER_BURST, 0,
-                                        max(s.now_ns, silence.told_ns + EARLY_NS))
+        silence.news_timer = timers_arm(&s.timers, TIMER_BURST, 0, max(
+            s.now_ns, silence.told_ns + EARLY_NS,
+            silence.rested_ns - (BURSTS_SPARE - 1) * burst_price_ns(s)))

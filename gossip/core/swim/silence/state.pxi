@@ -59,6 +59,7 @@ cdef struct silence_t:
     int64_t lag_ns             # of the acks to probes
     uint8_t alarms             # inquiries for which this node troubled others in vain
     int64_t alarmed_ns
+    int64_t ended_tokens_ns    # budget of silences that may end without an alarm, as time
     map_t names
     case_t* cases
     uint32_t count             # of silent members
@@ -67,7 +68,9 @@ cdef struct silence_t:
     # News that waits for the next burst.
     uint8_t[PATH_BYTES] news
     uint16_t[SILENCE_NEWS_MAX] lengths
+    uint32_t[SILENCE_NEWS_MAX] subjects    # the row that each message is about
     uint32_t news_count
     uint32_t news_bytes
     int32_t news_timer
-    int64_t told_ns
+    int64_t told_ns            # of the last burst
+    int64_t rested_ns          # when the reserve of bursts is full again

@@ -51,6 +51,8 @@ cdef void take_turn(swim_t* s, member_t* row, case_t* case, uint32_t turn,
         s.stats[STAT_SILENCES_ENDED] += 1
         case.strikes = min(strikes_of(s, case) + 1, STRIKES_MAX)
         case.struck_ns = s.now_ns
+        if not tokens_take(&s.silence.ended_tokens_ns, s.now_ns, SILENCES_ENDED_PER_SECOND):
+            false_alarm(s)
         tell_member(s, EVENT_ANSWERS, row, slice_nil())
 
 
@@ -63,7 +65,7 @@ cdef void announce_turn(swim_t* s, member_t* row, case_t* case) noexcept nogil:
     news.turn = case.turn + 1
     case.incarnation = row.incarnation
     take_turn(s, row, case, news.turn, news.from_)
-    spread_silence(s, &news)
+    spread_silence(s, row, &news)
 
 
 cdef void found_silent(swim_t* s, member_t* row) noexcept nogil:
@@ -101,7 +103,7 @@ cdef void hear_silence(swim_t* s, const silence_news_t* news) noexcept nogil:
         return
     case.incarnation = news.incarnation
     take_turn(s, row, case, news.turn, news.from_)
-    spread_silence(s, news)
+    spread_silence(s, row, news)
 
 
 cdef void silent_spoke(swim_t* s, member_t* row) noexcept nogil:

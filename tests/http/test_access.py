@@ -46,6 +46,7 @@ OF_ROOT = [
     (REGISTER, {"Name": "db", "Kind": "mesh-gateway"}),
     (REGISTER, {"Name": "db", "Connect": {"SidecarService": {"Name": "web"}}}),
     (REGISTER, {"Name": "db", "Check": {"HTTP": "http://127.0.0.1:1/", "Interval": "1h"}}),
+    (REGISTER, {"Name": "db", "Check": {"GRPC": "127.0.0.1:1/any text", "Interval": "1h"}}),
     ("agent/check/register", {"Name": "disk", "TTL": "1h"}),
     ("agent/check/register", {"Name": "x", "TTL": "1h", "ServiceID": "web"}),
     (REGISTER, {"Name": "db", "Check": {"CheckID": "_node_maintenance", "TTL": "1h"}}),

@@ -9,7 +9,7 @@ from hashlib import sha256
 from typing import Any
 
 from gossip._text import printable
-from gossip.catalog import HTTP, TTL, Check, Health, Host, Kind, Script, Service, of_node
+from gossip.catalog import GRPC, HTTP, TTL, Check, Health, Host, Kind, Script, Service, of_node
 from gossip.catalog.definitions import check, service
 from gossip.catalog.fields import CHECK_UPDATE
 from gossip.catalog.proxies import placed
@@ -56,8 +56,10 @@ def _check_kinds(request: Request, kinds: Iterable[Kind]) -> None:
     """With these a service could act as the agent's user, whom proxies and others may trust; or
     keep the agent from beginning a maintenance."""
     for each in () if request.scope is None else kinds:
-        if isinstance(each, HTTP | Script):
-            text = "a service cannot register checks with HTTP or Args: use TTL or TCP, or a file"
+        if isinstance(each, HTTP | GRPC | Script):
+            text = (
+                "a service cannot register checks with HTTP, GRPC or Args: use TTL, TCP or a file"
+            )
             raise Refusal(403, f"Permission denied: {text}")
         if each.id.startswith(_OF_THE_AGENT):
             raise Refusal(403, f"Permission denied: the check {_quoted(each.id)} is the agent's")

@@ -16,6 +16,7 @@ from gossip._core import Swim, decode_packet, encode_message
 MEMBERS, FEW = 10_000, 100
 PROBES = 600
 NEWS = 20  # claims that come in before each tick
+OF_SILENCE = ("source", "inquiry")  # but not before these, or a round would have more to do
 
 
 def answer(node: Swim, sent: list[tuple[bytes, bytes, int]], now: int) -> None:
@@ -34,12 +35,12 @@ def ticks(node: Swim, members: int, first: int) -> list[int]:
     number = first
     while len(taken) < PROBES:
         now, kind = node.next_deadline() or (0, "")
-        claims = [
-            packets.alive(n % members + 1, 2 + n // members) for n in range(number, number + NEWS)
-        ]
-        number += NEWS
-        node.receive([(packets.compound(claims), cores.IP, packets.PORT)], now)
-        node.transmits()
+        if kind not in OF_SILENCE:
+            news = range(number, number + NEWS)
+            claims = [packets.alive(n % members + 1, 2 + n // members) for n in news]
+            number += NEWS
+            node.receive([(packets.compound(claims), cores.IP, packets.PORT)], now)
+            node.transmits()
         spent = _loop.timed_tick(node, now)
         if kind == "gossip":
             gossip = spent

@@ -42,6 +42,11 @@ cdef inline bint is_silent(const member_t* row) noexcept nogil:
     return row.flags & MEMBER_SILENT != 0
 
 
+cdef bint others_can(const swim_t* s) noexcept nogil:
+    """Whether another member has the ability. In a large pool it takes long to draw one in vain."""
+    return members_up(s) - cannot_count(&s.table, CAN.silence) > 1
+
+
 cdef inline bint case_is_open(const case_t* case) noexcept nogil:
     return case.turn & 1
 

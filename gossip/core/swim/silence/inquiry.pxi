@@ -111,7 +111,7 @@ cdef void ask_others(swim_t* s, inquiry_t* inquiry, uint32_t count, int64_t perc
     cdef helper_choice_t choice
     choice.swim = s
     choice.inquiry = inquiry
-    for i in range(2):
+    for i in range(0 if others_can(s) else 1, 2):
         choice.able = i == 0
         inquiry.asked += table_random(&s.table, &s.rng, end - inquiry.asked, may_inquire, &choice,
                                       &inquiry.helpers[inquiry.asked])

@@ -78,6 +78,8 @@ cdef void spread_silence(swim_t* s, const member_t* row, const silence_news_t* n
     cdef writer_t writer = writer_of(bytes, CLAIM_BYTES_MAX)
     cdef int64_t room = (min(s.settings.udp_buffer_size, PATH_BYTES) - COMPOUND_HEADER_BYTES
                          - packet_overhead(&s.envelope, False))
+    if not others_can(s):
+        return
     message_encode(&SILENCE, &writer, news)
     cdef int64_t length = writer_len(&writer)
     if length + COMPOUND_PART_BYTES > room:

@@ -44,8 +44,12 @@ cdef void collect_on(swim_t* s, int64_t available, int queues, int unwanted,
     for i in range(QUEUE_USER, queues):
         if (left > USER_PART_BYTES and i != unwanted and s.queues[i].count
                 and pack_has_room(s.pack)):
-            left -= queue_take_on(&s.queues[i], USER_PART_BYTES, <uint32_t>(left + queue_slack(i)),
+            left -= queue_take_on(&s.queues[i], USER_PART_BYTES, <uint32_t>left,
                                   user_transmit_limit(s, i), pack_user, s.pack, &aside[i])
+            if queue_slack(i) and s.pack.count == 0:       # only an item that needs it, alone
+                left -= queue_take_on(&s.queues[i], USER_PART_BYTES,
+                                      <uint32_t>(left + queue_slack(i)), user_transmit_limit(s, i),
+                                      pack_user, s.pack, &aside[i])
 
 
 cdef void collect_end(swim_t* s, aside_t* aside) noexcept nogil:

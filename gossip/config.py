@@ -174,8 +174,8 @@ class Config:
         Checked(_checks.bind_problem),
         "`address[:port]` for UDP and TCP, an IP address; port 0 takes a free one. With "
         "`10.0.0.7:7946 or free` the first node of a machine gets the port, and each further one "
-        "takes a free port and joins the first. On loopback an address without a port means that, "
-        "too. Default: GOSSIP_BIND",
+        "takes a free port and joins the first. A loopback address without a port behaves the "
+        "same way. Default: GOSSIP_BIND",
     ] = DEFAULT_BIND
     advertise: Annotated[
         str | None,
@@ -192,7 +192,7 @@ class Config:
     meta: Annotated[
         bytes,
         Checked(_checks.meta_problem, "up to 512 bytes"),
-        "what all members know about this one",
+        "metadata of this node, which all members see",
     ] = b""
     plaintext: Annotated[
         bool,
@@ -241,7 +241,9 @@ class Config:
         int, Count(0, 64), "members asked to ping one that did not answer"
     ] = 3
     retransmit_mult: Annotated[
-        int, Count(0, 1000), "each message is sent this many times ceil(log10(members + 1))"
+        int,
+        Count(0, 1000),
+        "how often each message is sent: this number, multiplied by ceil(log10(members + 1))",
     ] = 4
     suspicion_mult: Annotated[
         int,
@@ -270,7 +272,7 @@ class Config:
     awareness_max_multiplier: Annotated[
         int,
         Count(1, 1000),
-        "how many times slower a node probes at most while it is in poor health itself",
+        "an unhealthy node lengthens its probe interval by at most this factor",
     ] = 8
     gossip_nodes: Annotated[
         int, Count(0, 64), "members that each gossip round is sent to; 0: no gossip rounds"
@@ -301,7 +303,7 @@ class Config:
         bool | None,
         Switch(optional=True),
         "compress what is sent; None: over TCP only. Compressed packets are shorter, not fewer, "
-        "and cost both sides processor time: worth it where bytes are dear",
+        "and cost both sides processor time: use it where bandwidth is expensive",
     ] = None
     udp_buffer_size: Annotated[
         int, Count(508, 65507), "largest packet that this node makes, in bytes"
@@ -315,7 +317,9 @@ class Config:
         bool, Switch(core=False), "refuse seeds that do not say the name of their node"
     ] = False
     skip_inbound_label_check: Annotated[
-        bool, Switch(), "accept packets without the label, as a proxy has checked and removed it"
+        bool,
+        Switch(),
+        "accept packets without the label, for use behind a proxy that checks and removes it",
     ] = False
     cidrs_allowed: Annotated[
         Sequence[str] | None,
@@ -351,7 +355,9 @@ class Config:
         "mean time between attempts to reconnect to failed members and missing seeds, so that a "
         "partition heals (jitter 50 %); 0: never",
     ] = 30.0
-    heal_time: Annotated[float, Seconds(0, YEAR), "how long each of them is tried"] = 86400.0
+    heal_time: Annotated[
+        float, Seconds(0, YEAR), "how long a node keeps trying to reconnect to a failed member"
+    ] = 86400.0
     crash_evidence: Annotated[
         bool,
         Switch(),

@@ -137,7 +137,8 @@ class NodeConfig(Config):
     state: Annotated[
         bool,
         Switch(core=False),
-        "hold the records of all nodes that have this, too, and write own ones: `Node.state`",
+        "take part in replicated state (`Node.state`): keep the records of all such nodes, and "
+        "write this node's own",
     ] = False
     state_path: Annotated[
         str | PurePath | None,
@@ -162,7 +163,8 @@ class NodeConfig(Config):
     query_timeout_mult: Annotated[
         int,
         Count(1, 1000),
-        "default timeout of a query in gossip intervals, times ceil(log10(members + 1))",
+        "the default timeout of a query is this many gossip intervals, multiplied by "
+        "ceil(log10(members + 1))",
     ] = 16
     coalesce_period: Annotated[
         float,
@@ -193,7 +195,7 @@ class NodeConfig(Config):
     recent_intent_timeout: Annotated[
         float,
         Seconds(0.001, DAY),
-        "how long a join or leave of a name that is no member yet is remembered",
+        "how long a node remembers a join or leave message about an unknown member",
     ] = 300.0
     reconnect_timeout: Annotated[
         float, Seconds(0, YEAR), "how long a failed member is called and remembered"

@@ -165,8 +165,8 @@ class Own:
     ] = None
     serve: Annotated[
         On,
-        "take commands and serve `http` and `dns`, each on 127.0.0.1 at its usual port, if it "
-        "is neither given nor `off`. A free port is taken if that one is not",
+        "serve commands, `http` and `dns` on 127.0.0.1 at their usual ports, unless you give "
+        "them an address or `off`. If a usual port is in use, the agent takes a free one",
     ] = True
     rpc_addr: Annotated[
         Place,
@@ -184,13 +184,13 @@ class Own:
     http_token_file: Annotated[File, "a file with the token that clients of `http` must send"] = (
         None
     )
-    http_read_token_file: Annotated[File, "a file with a token with which they can only read"] = (
-        None
-    )
+    http_read_token_file: Annotated[
+        File, "a file with a second token, which allows only reading"
+    ] = None
     http_service_token_file: Annotated[
         Files,
-        "a service and a file with its token, as `db=FILE`: with it a client can only be that "
-        "service",
+        "a service and a file with its token, as `db=FILE`: a client with this token can act "
+        "only as that service",
     ] = ()
     http_cert_file: Annotated[
         File, "the certificate with which `http` speaks HTTPS, and those of its issuers, in PEM"
@@ -199,7 +199,7 @@ class Own:
         None
     )
     http_plaintext: Annotated[
-        On, "serve `http` beyond loopback without a certificate; tokens can be read"
+        On, "serve `http` beyond loopback without a certificate; tokens then travel in clear text"
     ] = False
     dns: Annotated[
         Place,
@@ -210,12 +210,12 @@ class Own:
         On, "allow the definition files of services to have checks that run programs"
     ] = False
     enable_script_checks: Annotated[
-        On, "allow it also to clients of `http`, which then need a token"
+        On, "also allow clients of `http` to register such checks; they then need a token"
     ] = False
     data_dir: Annotated[
         File,
-        "the folder of what it remembers over a restart: registered services, members and "
-        "shared records",
+        "the folder for data that survives a restart: registered services, members and shared "
+        "records",
     ] = None
     tags_file: Annotated[File, "keep the tags that `gossip tags` sets in this file"] = None
     agent_grace: Annotated[
@@ -226,27 +226,29 @@ class Own:
     default_intention: Annotated[
         Allowance,
         Choice(get_args(Allowance)),
-        "whether a service may call another one where no intention fits; the strictest default "
-        "in the pool counts",
+        "whether a service may call another one if no intention matches; the strictest default "
+        "in the pool applies",
     ] = "allow"
     identity: Annotated[
         Sequence[str],
         Checked(_identity_problem, "SERVICE=USER, or none"),
-        "the user of this machine who alone is a service, as `db=postgres`; `none`: nobody is "
-        "one. Then only root and the agent's user make rules and change the agent",
+        "the only local user who may act as a service, as `db=postgres`; `none` assigns no user. "
+        "With either, only root and the agent's user can change rules and control the agent",
     ] = ()
     service_key_file: Annotated[
         File,
-        "a file with keys that only agents have: they sign certificates of services and rules, "
-        "in the place of the pool's key",
+        "a file with keys that only agents have; these replace the pool's key for signing rules "
+        "and the certificates of services",
     ] = None
     service_roots_file: Annotated[
-        File, "the roots of another authority for services, in PEM: then only they count"
+        File,
+        "root certificates of an external authority for services, in PEM; only these are then "
+        "trusted",
     ] = None
     service_cert_file: Annotated[
         Files,
-        "a service and a file with its certificate of that authority, those of its issuers and "
-        "its key, as `db=FILE`",
+        "a service and a file, as `db=FILE`. The file has the service's certificate from that "
+        "authority, the issuers' certificates, and the private key",
     ] = ()
     raft: Annotated[
         File,
@@ -254,7 +256,9 @@ class Own:
         "which can then be locked",
     ] = None
     raft_expect: Annotated[
-        int, Count(1, 9, core=False), "how many agents with `raft` begin together, and vote"
+        int,
+        Count(1, 9, core=False),
+        "number of agents with `raft` that form the group and vote in it",
     ] = 3
     datacenter: Annotated[
         str,
@@ -263,8 +267,8 @@ class Own:
     ] = "dc1"
     wan: Annotated[
         Place,
-        "be a gateway to other datacentres: a member of the pool of all gateways at this "
-        "address, as 10.0.0.7:8302. Others also reach it at the next port",
+        "be a gateway to other datacentres, and join the pool of gateways at this address, as "
+        "10.0.0.7:8302. The gateway also listens on the next higher port",
     ] = None
     wan_advertise: Annotated[
         Place, "the address at which gateways reach this one, if it is not `wan`"
@@ -276,7 +280,7 @@ class Own:
         None
     )
     leave_on_terminate: Annotated[
-        On, "leave the pool at SIGTERM; if not, this member fails to the others", RELOADS
+        On, "leave the pool at SIGTERM; if off, the others mark this member as failed", RELOADS
     ] = True
     leave_on_interrupt: Annotated[On, "the same for SIGINT", RELOADS] = True
 

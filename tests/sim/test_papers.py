@@ -222,7 +222,7 @@ def test_lifeguards_tables_find_nothing_amiss_with_the_published_figures(
         text = result.markdown()
         assert YES in text.replace(legend_of(text), "")
         assert NO not in text.replace(legend_of(text), "")
-        assert "the other way round" not in text
+        assert "Reversed" not in text
         assert "2 runs of each cell of the whole grid" in text
 
 

@@ -20,8 +20,8 @@ HEAD = """\
 
 All of these are fields of `gossip.Config` and keyword arguments of `gossip.Memberlist` and
 `gossip.Node`. Times are in seconds. A value outside its range raises `gossip.ConfigError`, which
-names every wrong setting. `Config.lan()` has the defaults; `Config.wan()` and `Config.local()` have
-the same where their columns are empty.
+names every wrong setting. `Config.lan()` has the defaults; `Config.wan()` and `Config.local()` use
+the same values unless their columns show others.
 
 This page is written by `python -m tests.unit.settings_page`.
 """
@@ -41,11 +41,11 @@ OF_AGENT = f"""\
 
 Every setting `x_y` of this page is its option `--x-y`, the variable `GOSSIP_X_Y`, and the key `x_y`
 in a TOML file for `--config-file`; but `GOSSIP_RPC_ADDR` and `GOSSIP_RPC_AUTH` are only for
-commands. These options are called otherwise:
+commands. These options have a different name than their setting:
 {", ".join(f"`{option}` ({name})" for name, option in OPTIONS.items())}.
 Durations may also be written as `1m30s`. See [operations.md](operations.md#configuration).
 
-A [reload](operations.md#configuration) takes over {_RELOADED}, and those that say so below.
+A [reload](operations.md#configuration) applies {_RELOADED}, and the settings marked below.
 
 Only the agent has these:
 """

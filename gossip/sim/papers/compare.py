@@ -16,10 +16,11 @@ FEW = 100
 YES, BY_INTERVAL, NO = "✓", "~", "✗"
 
 LEGEND = (
-    "Each cell: measured / published ({relation}) and, below, the interval in which 95 of 100 "
-    "repetitions of the published\nsize would lie, by the scatter of the runs. "
-    f"{YES}: the measured value is within {{band}} of the published one. {BY_INTERVAL}: its"
-    f" interval is,\nor, of fewer than {FEW} events, holds the published value. {NO}: neither."
+    "Each cell shows measured / published ({relation}). Below that is the 95 % interval for an "
+    "experiment of the\npublished size, estimated from the scatter of our runs. "
+    f"{YES}: the measured value is within {{band}} of the published one.\n{BY_INTERVAL}: only the"
+    f" interval comes that close; with fewer than {FEW} events, the interval contains the "
+    f"published value. {NO}: neither."
 )
 
 
@@ -91,8 +92,8 @@ class Order:
         right = self.pairs - len(self.reversed)
         apart = ", ".join(self.contradicted) or "none"
         return (
-            f"{right} of {self.pairs} pairs as published; the other way round are "
-            f"{', '.join(self.reversed)}, of these apart by their intervals: {apart}"
+            f"{right} of {self.pairs} pairs are in the published order. Reversed: "
+            f"{', '.join(self.reversed)}. Reversed with separate intervals: {apart}"
         )
 
 

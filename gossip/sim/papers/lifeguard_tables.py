@@ -242,8 +242,8 @@ def origins(found: Mapping[str, Tally]) -> str:
                 means.append(f"{tally.count(wrong, among) / runs:.3g}")
             rows.append([name, duration, *means])
     return (
-        "Where they come from: false positives a run, by how long an anomaly takes and by the gap "
-        "to the next one\n(ms), over all numbers of slow members:\n\n"
+        "False positives per run, by the length of an anomaly and the gap to the next one (both in "
+        "ms),\naveraged over all numbers of slow members:\n\n"
         + table(["configuration", "anomaly", *(f"gap {gap}" for gap in gaps)], rows)
     )
 
@@ -366,7 +366,7 @@ def sweep(effort: Effort) -> Result:
         table(["alpha/beta", *LATENCIES], [row[:-counts] for row in rows]),
         legend("30 %", slow_grid, effort),
         table(["alpha/beta", *list(figures)[-counts:]], [[row[0], *row[-counts:]] for row in rows]),
-        f"{wrong_grid.passes(effort)} of each cell here.",
+        f"{wrong_grid.passes(effort)} runs of each cell for this table.",
     ]
     judge(result, figures, effort)
     for name, each in figures[LATENCIES[0]].items():

@@ -1,4 +1,4 @@
-"""README.md and docs/hashicorp.md hold what they promise: each program runs as it stands there.
+"""Programs of README.md and of some pages run as they stand there, and all commands exist.
 
 Only the address is another: each process of tests has its own on loopback, with all ports free.
 """
@@ -15,6 +15,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from textwrap import indent
 
 import pytest
 from click.testing import CliRunner
@@ -112,20 +113,52 @@ def test_a_node_beyond_loopback_is_made_with_the_key_of_the_readme(
     assert made.keyring.primary
 
 
-COMMANDS = [
-    line.split("#")[0].strip()
-    for page in (
-        *("README.md", "docs/guide.md", "docs/keys.md", "docs/performance.md"),
-        *("docs/operations.md", "docs/rpc.md"),
+def test_the_session_of_the_readme_prints_what_it_shows() -> None:
+    (session,) = blocks("README.md", "pycon")
+    program = (
+        "import doctest, sys\n"
+        "test = doctest.DocTestParser().get_doctest(sys.argv[1], {}, 'README.md', None, 0)\n"
+        "print(tuple(doctest.DocTestRunner().run(test)))"
     )
-    for block in blocks(page, "sh")
-    for line in re.findall(r"\bgossip [a-z][^>)\n]*", block)
-]
+    address = own_loopback()
+    command = [sys.executable, "-c", program, session.replace("127.0.0.1", address)]
+    environment = {**os.environ, "GOSSIP_BIND": address}
+    said = subprocess.check_output(command, env=environment, text=True, timeout=PATIENCE)
+    assert said == f"(0, {session.count('>>>')})\n"
+
+
+@pytest.mark.parametrize("page", ["state", "dns"])
+def test_a_program_with_await_at_the_top_runs(page: str) -> None:
+    address = own_loopback()
+    text = blocks(f"docs/{page}.md", "python")[0].replace("127.0.0.1", address)
+    program = (
+        f"import asyncio, gossip\nasync def main():\n{indent(text, '    ')}asyncio.run(main())"
+    )
+    environment = {**os.environ, "GOSSIP_BIND": address}
+    subprocess.run([sys.executable, "-c", program], env=environment, timeout=PATIENCE, check=True)
+
+
+def test_the_readme_shows_the_same_answer_of_why_as_the_page_on_trouble() -> None:
+    shown = re.search(r"^\$ gossip why .*?^```", (ROOT / "README.md").read_text(), re.M | re.S)
+    assert shown is not None
+    assert shown[0] in (ROOT / "docs/trouble.md").read_text()
+
+
+COMMANDS = sorted(
+    {
+        line.split("#")[0].strip().removesuffix("...").strip()
+        for page in ("README.md", *(f"docs/{each.name}" for each in ROOT.glob("docs/*.md")))
+        for block in blocks(page, "sh")
+        for line in re.findall(
+            r"(?:^|&& |; |-- )(gossip [a-z][^>);&\n]*)", block.replace("\\\n", ""), re.M
+        )
+    }
+)
 
 
 @pytest.mark.parametrize("line", COMMANDS)
 def test_every_command_of_the_pages_has_the_options_it_is_given(line: str) -> None:
-    words = shlex.split(line.split("<")[0])[1:]
+    words = shlex.split(line.split("<")[0].split(" -- ")[0])[1:]
     done = CliRunner().invoke(main, [*words, "--help"])
     assert done.exit_code == 0, done.output
 

@@ -39,9 +39,9 @@ _RELOADED = ", ".join(f"`{name}`" for name, each in declared(NodeConfig).items()
 OF_AGENT = f"""\
 ## `gossip agent`
 
-Every setting `x_y` of this page is its option `--x-y`, the variable `GOSSIP_X_Y`, and the key `x_y`
-in a TOML file for `--config-file`; but `GOSSIP_RPC_ADDR` and `GOSSIP_RPC_AUTH` are only for
-commands. These options have a different name than their setting:
+You can give any setting `x_y` as the option `--x-y`, as the variable `GOSSIP_X_Y`, or as the key
+`x_y` in a TOML file for `--config-file`. The agent ignores `GOSSIP_RPC_ADDR` and `GOSSIP_RPC_AUTH`,
+which are for commands. These options have a different name than their setting:
 {", ".join(f"`{option}` ({name})" for name, option in OPTIONS.items())}.
 Durations may also be written as `1m30s`. See [operations.md](operations.md#configuration).
 

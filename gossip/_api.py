@@ -9,6 +9,8 @@ from gossip._io.handles.state import State as State
 from gossip._io.handles.state import Watch as Watch
 from gossip._io.handles.subscriptions import Subscription as Subscription
 from gossip._serf.coordinates import Coordinate as Coordinate
+from gossip._topics.topic import Topic as Topic
+from gossip._topics.topic import TopicMessage as TopicMessage
 from gossip.config import AcceptMember as AcceptMember
 from gossip.config import Config as Config
 from gossip.config import ConfigFields as ConfigFields

@@ -400,6 +400,9 @@ class Swim:
     def tells_run(self, name: bytes) -> bool:
         """Whether the member says which process it is, as releases from 0.2 on do."""
 
+    def run_of(self, name: bytes) -> int:
+        """The number of a member's process; 0 if it is not known."""
+
     def can(self, name: bytes, ability: str) -> bool:
         """Whether a member has said that it has this ability of core/members/abilities.pxi."""
 

@@ -8,6 +8,7 @@ MODULES = {
         "_io.handles.state": "Shared State Watch",
         "_io.handles.subscriptions": "Subscription",
         "_serf.coordinates": "Coordinate",
+        "_topics.topic": "Topic TopicMessage",
         "config": "AcceptMember Config ConfigFields NameRule Tuning",
         "errors": (
             "ArgumentError BindError ClosedError ConfigError ForkedError GossipError JoinError "

@@ -184,7 +184,7 @@ class Memberlist:
             await self._driver.start()
             self._keyring.listen(self._driver.keys_changed)
             _log.info("%s: started at %s", self.name, self._driver.address)
-            await self._seeding.begin(self._joiner, self._config, self._driver, neighbour)
+            await self._enter_pool(self._joiner, self._driver, neighbour)
         except BaseException as error:
             if self.joined:  # the others know this node: they are told that it goes
                 await self._end_block(type(error))
@@ -193,6 +193,11 @@ class Memberlist:
         if isinstance(loop, Simulated):
             loop.started(self)
         return self
+
+    async def _enter_pool(
+        self, joiner: Joiner, driver: Driver, neighbour: Neighbour | None
+    ) -> None:
+        await self._seeding.begin(joiner, self._config, driver, neighbour)
 
     def _driver_for(self, config: Config) -> Driver:
         name, layer = str(config.name), self._layer()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Unpack
 
@@ -32,7 +32,10 @@ from gossip.node_config import NodeConfig, NodeTuning
 from gossip.reports import JoinReport
 
 if TYPE_CHECKING:
+    from gossip._io.drivers.neighbour import Neighbour
     from gossip._io.handles.state import State
+    from gossip._topics.exchange import Exchange
+    from gossip._topics.topic import Topic
 
 
 class Node(Memberlist):
@@ -106,6 +109,7 @@ class Node(Memberlist):
         super()._setup(config, parts)
         self._serf = SerfLayer(self.name, self.config, int.from_bytes(os.urandom(8), "little"))
         self._keys = PoolKeys(self._ask_keys)
+        self._topics: Exchange | None = None
 
     def _layer(self) -> SerfLayer:
         return self._serf
@@ -113,6 +117,18 @@ class Node(Memberlist):
     def _make_joiner(self, driver: Driver, replay: bool | None = None) -> Joiner:
         wanted = self.config.replay_on_join if replay is None else replay
         return SerfJoiner(*self._joining(driver), serf=self._serf, replay=wanted)
+
+    async def _enter_pool(
+        self, joiner: Joiner, driver: Driver, neighbour: Neighbour | None
+    ) -> None:
+        if not self.config.topics:
+            return await super()._enter_pool(joiner, driver, neighbour)
+        from gossip._topics.peers import Peers  # only who wants it pays for it
+
+        peers = Peers(driver, self.config.label, self._serf.topic_counts)
+        self._topics = peers.exchange
+        await super()._enter_pool(joiner, driver, neighbour)
+        await peers.met_all()
 
     async def join(
         self, *seeds: str, replay: bool | None = None, timeout: float | None = None
@@ -245,6 +261,28 @@ class Node(Memberlist):
         """
         self._running_here(timeout)
         await within(timeout, self._serf.drain(), "the drain")
+
+    def topic(self, name: str, *, on_gap: Callable[[], object] | None = None) -> Topic:
+        """A topic, to publish messages to all members that listen, or to listen; see `Topic`.
+
+        Args:
+            name: 1 to 255 bytes.
+            on_gap: is called while you listen, when messages may be missing. Load again then what
+                they would have changed. On asyncio it may be an `async def`.
+
+        Raises:
+            SwitchedOffError: the node was made without `topics=True`.
+        """
+        if not self.config.topics:
+            raise SwitchedOffError("this node has no topics: make it with topics=True")
+        from gossip._topics.topic import Topic
+
+        return Topic(self._exchange, name, on_gap)
+
+    def _exchange(self) -> Exchange:
+        if self._topics is None:
+            raise StateError(self._unstarted)
+        return self._topics
 
     def query(
         self,

@@ -45,6 +45,7 @@ class NodeTuning(Tuning, total=False):
     rejoin_after_leave: bool
     state: bool
     state_path: str | PurePath | None
+    topics: bool
 
 
 class NodeFields(ConfigFields, NodeTuning, total=False):
@@ -145,6 +146,11 @@ class NodeConfig(Config):
         "a file that keeps the shared records of `state`, so that they outlive a stop of the whole "
         "pool",
     ] = None
+    topics: Annotated[
+        bool,
+        Switch(core=False),
+        "keep a connection with each member that has this, too, for messages: `Node.topic`",
+    ] = False
 
     user_event_buffer: Annotated[
         int,

@@ -66,15 +66,19 @@ class Tls(asyncio.Transport, asyncio.Protocol):
         """
         made = cls(context, server_name)
         await made._loop.connect_accepted_socket(lambda: made, sock)
+        await made.handshake()
+        return made
+
+    async def handshake(self) -> None:
+        """Does the handshake, once this is the protocol of a connection. Raises OSError."""
         try:
-            await made._until_done(made.wire.do_handshake)
+            await self._until_done(self.wire.do_handshake)
         except ssl.SSLError:
-            made._socket.close()  # after the alert, which tells the peer why
+            self._socket.close()  # after the alert, which tells the peer why
             raise
         except BaseException:
-            made.abort()
+            self.abort()
             raise
-        return made
 
     async def receive(self, size: int) -> bytes:
         """Reads up to `size` bytes of one record, before `attach`. Raises OSError."""

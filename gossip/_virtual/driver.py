@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import time
 from typing import TYPE_CHECKING, cast
@@ -17,8 +18,10 @@ from gossip.members import Address
 
 if TYPE_CHECKING:
     from gossip._io.drivers.sockets import Sockets
+    from gossip._io.drivers.streams import Guest
     from gossip._udp import Endpoint, EndpointStats
     from gossip._virtual.loop import Loop
+    from gossip._virtual.tcp import Server
 
 
 class Port:
@@ -30,6 +33,7 @@ class Port:
         self.number, host = loop.network.place_for_a_node(self.process.host)
         self.address = Address(host, PORT)
         self.core: Swim | None = None
+        self.server: Server | None = None
 
     def open(self, core: Swim) -> None:
         self.core = core
@@ -46,6 +50,8 @@ class Port:
         return NEVER  # the engine wakes the core
 
     def detach(self) -> None:
+        if self.server is not None:
+            self.server.close()
         if self.core is not None:
             self.core = None
             (self.engine.kill if self.process.host.powered else self.engine.crash)(self.number)
@@ -70,6 +76,23 @@ class Port:
         }
 
 
+class Caller(asyncio.Protocol):
+    """A connection to a node's port, until its first byte. The engine carries the core's streams,
+    so it can only be for the guest."""
+
+    def __init__(self, guest: Guest) -> None:
+        self._guest = guest
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def data_received(self, data: bytes) -> None:
+        if data.startswith(self._guest.mark):
+            self._guest.welcome(self._transport, data[1:])
+        else:
+            self._transport.abort()
+
+
 class VirtualDriver(Driver):
     kind = "virtual"
 
@@ -87,6 +110,12 @@ class VirtualDriver(Driver):
         self._port.open(self.core)
         self._port.process.remains[self._vanish] = None
         self._world.listeners[self._port.number] = self._hear
+
+    def share_port(self, guest: Guest) -> None:
+        super().share_port(guest)
+        self._port.server = self._world._ports.listen(
+            *self.address, lambda connection: connection.attach(Caller(guest))
+        )
 
     def _hear(self) -> None:
         """The core has events. They wait there while the process stands still."""

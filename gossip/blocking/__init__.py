@@ -10,5 +10,6 @@ is awaited there blocks here.
 
 from gossip.blocking.memberlist import Memberlist, Subscription
 from gossip.blocking.node import Node, PoolKeys, Query
+from gossip.blocking.topic import Topic
 
-__all__ = ["Memberlist", "Node", "PoolKeys", "Query", "Subscription"]
+__all__ = ["Memberlist", "Node", "PoolKeys", "Query", "Subscription", "Topic"]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import PurePath
 from typing import TYPE_CHECKING, ClassVar, Unpack, cast
 
@@ -13,6 +13,7 @@ from gossip._io.handles import pool_keys, queries
 from gossip._io.handles.pipe import Pipe
 from gossip._serf.coordinates import Coordinate
 from gossip.blocking.memberlist import Memberlist, on_a_thread
+from gossip.blocking.topic import Topic
 from gossip.blocking.twins import documented_by
 from gossip.config import DEFAULT_BIND, AcceptMember
 from gossip.errors import ClosedError
@@ -242,6 +243,9 @@ class Node(Memberlist):
 
     def drain(self, *, timeout: float | None = None) -> None:
         self._wait(self._serf.drain, timeout=timeout)
+
+    def topic(self, name: str, *, on_gap: Callable[[], object] | None = None) -> Topic:
+        return Topic(self, name, on_gap)
 
     def query(
         self,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib.util
 import json
 import os
 import signal
@@ -12,6 +13,8 @@ from contextlib import contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 import gossip
 
@@ -79,3 +82,14 @@ def process(how: str, **fields: Any) -> Iterator[Child]:
         stderr=subprocess.PIPE,
     ) as child:
         yield Child(child)
+
+
+def need(*modules: str) -> None:
+    """Skips a test without these packages of the extra `examples`, unless they are required."""
+    missing = [name for name in modules if importlib.util.find_spec(name) is None]
+    if not missing:
+        return
+    problem = f"{', '.join(missing)} not installed: pip install '.[examples]'"
+    if os.environ.get("GOSSIP_REQUIRE_EXAMPLES", "0") not in ("", "0"):
+        pytest.fail(problem, pytrace=False)
+    pytest.skip(problem)

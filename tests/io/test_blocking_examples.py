@@ -6,7 +6,6 @@ GOSSIP_REQUIRE_EXAMPLES=1 that is a failure.
 
 from __future__ import annotations
 
-import importlib.util
 import json
 import os
 import re
@@ -27,7 +26,7 @@ from gossip.blocking import Node, Subscription
 
 from .blocking_program import PATIENT
 from .nodes import own_loopback
-from .processes import running
+from .processes import need, running
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 PAGE = (EXAMPLES.parent / "docs/web.md").read_text()
@@ -42,14 +41,7 @@ def path_of(module: str) -> str:
 
 @pytest.fixture(autouse=True)
 def _what_the_examples_need() -> None:
-    needed = ("flask", "gunicorn", "django", "celery", "pyuwsgi")
-    missing = [name for name in needed if importlib.util.find_spec(name) is None]
-    if not missing:
-        return
-    problem = f"{', '.join(missing)} not installed: pip install '.[examples]'"
-    if os.environ.get("GOSSIP_REQUIRE_EXAMPLES", "0") not in ("", "0"):
-        pytest.fail(problem, pytrace=False)
-    pytest.skip(problem)
+    need("flask", "gunicorn", "django", "celery", "pyuwsgi")
 
 
 class Pool:
@@ -167,7 +159,7 @@ def test_each_worker_under_gunicorn_is_a_member(
 
 
 def test_the_service_of_the_page_tells_each_worker_of_fastapi(pool: Pool, tmp_path: Path) -> None:
-    (program,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.M | re.S)
+    program, *_ = re.findall(r"^```python\n(.*?)^```$", PAGE, re.M | re.S)
     (tmp_path / "service.py").write_text(program)
     with pool.program("-m", "uvicorn", "--port", "0", "--workers", "2", "service:app") as server:
         url = url_of(server)

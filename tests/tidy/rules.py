@@ -26,7 +26,8 @@ LIBRARY: Mapping[str, frozenset[str]] = {
     "sim": frozenset({"values", "core", "keyring", "serf", "sim"}),
     "io": frozenset({"values", "core", "keyring", "serf", "io"}),
     "tls": frozenset({"values", "keyring", "tls"}),
-    "facade": frozenset({"values", "core", "keyring", "serf", "io", "facade"}),
+    "topics": frozenset({"values", "keyring", "io", "tls", "topics"}),
+    "facade": frozenset({"values", "core", "keyring", "serf", "io", "topics", "facade"}),
     "virtual": frozenset(
         {"values", "core", "keyring", "serf", "sim", "io", "facade", "consensus", "virtual"}
     ),
@@ -165,6 +166,7 @@ ROOM_OF = {
     **dict.fromkeys(("_serf", "consul"), "serf"),
     "sim": "sim",
     "_tls": "tls",
+    "_topics": "topics",
     "_virtual": "virtual",
     **dict.fromkeys(("_io", "_patience"), "io"),
     **dict.fromkeys(("_api", "memberlist", "node", "blocking", "ring", "_unbuilt"), "facade"),

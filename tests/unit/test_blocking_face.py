@@ -21,6 +21,7 @@ TWINS = [
     (gossip.Subscription, blocking.Subscription),
     (gossip.Query, blocking.Query),
     (gossip.PoolKeys, blocking.PoolKeys),
+    (gossip.Topic, blocking.Topic),
     (gossip.State, state.State),
     (gossip.Shared, state.Shared),
     (gossip.Watch, state.Watch),

@@ -30,7 +30,7 @@ from gossip._io.drivers.layer import UpperLayer
 from gossip._io.drivers.pulse import Pulse
 from gossip._io.drivers.requests import Requests
 from gossip._io.drivers.sockets import Sockets, open_sockets, polled
-from gossip._io.drivers.streams import Streams
+from gossip._io.drivers.streams import Guest, Streams
 from gossip._io.drivers.whereabouts import Whereabouts
 from gossip._io.files import on_disk
 from gossip._io.handles.subscriptions import Hub
@@ -158,6 +158,7 @@ class Driver:
             meta=self.layer.meta,
             label=self._config.label.encode(),
             cidrs=self._config.networks,
+            cannot=self.layer.cannot,
             seed=int.from_bytes(os.urandom(8), "little"),
             identities=identities,
             scratch=scratch,
@@ -190,6 +191,10 @@ class Driver:
         self.core.start(time.monotonic_ns(), int(time.time()))
         self._open_packets()
 
+    def share_port(self, guest: Guest) -> None:
+        """Gives a guest its connections to the gossip port, and closes it with the node."""
+        self._streams.guest = guest
+
     async def close(self) -> None:
         """Stops at once, without telling the peers. After the first step it sends nothing more."""
         if self._closed:
@@ -209,6 +214,7 @@ class Driver:
             self.layer.close,
             self._streams.close,
             self.sockets.close,
+            *(() if self._streams.guest is None else (self._streams.guest.close,)),
             self.core.shutdown,
         )
 
@@ -297,6 +303,8 @@ class Driver:
         self.pulse.stop()
         self.endpoint.detach()
         self._streams.forked()
+        if self._streams.guest is not None:
+            self._streams.guest.forked()
         self.layer.forked()
         self.core.reset_nonces()
 

@@ -61,6 +61,8 @@ class UpperLayer(Protocol):
     """The metadata of the node when it starts."""
     mark: bytes
     """Bytes that are put before each message of the application."""
+    cannot: tuple[str, ...]
+    """The abilities that the node does not have, because their settings are off."""
 
     def attach(self, host: Host) -> None:
         """The core is made and does not run yet."""
@@ -99,6 +101,7 @@ class PlainLayer:
     """The layer of a `Memberlist`: users get the core's events unchanged."""
 
     mark = b""
+    cannot: tuple[str, ...] = ("topics",)
 
     def __init__(self, meta: bytes) -> None:
         self.meta = meta

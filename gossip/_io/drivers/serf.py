@@ -77,6 +77,8 @@ class SerfLayer(Layer[Query]):
         """Raises ConfigError when the tags do not fit."""
         self._asked = Queries(self._cancel)
         super().__init__(name, config, seed, self._asked)
+        self.cannot: tuple[str, ...] = () if config.topics else ("topics",)
+        self.topic_counts: dict[str, int] = {}
         self.state: State | None = None
         self._running: Running | None = None
         self._file: StateFile | None = None
@@ -164,7 +166,8 @@ class SerfLayer(Layer[Query]):
     def stats(self) -> dict[str, int]:
         failures = 0 if self.recorder is None else self.recorder.failures
         failing = sum(file is not None and file.failing for file in (self.recorder, self._file))
-        return super().stats() | {"snapshot_failures": failures, "files_failing": failing}
+        files = {"snapshot_failures": failures, "files_failing": failing}
+        return super().stats() | files | self.topic_counts
 
     # What the layer asks for.
 

@@ -33,6 +33,18 @@ class StreamCore(Protocol):
     def short(self, now: int) -> None: ...
 
 
+class Guest(Protocol):
+    """Shares the gossip port: it gets the connections whose first byte is its `mark`."""
+
+    mark: bytes
+
+    def welcome(self, transport: asyncio.Transport, received: bytes) -> None:
+        """Takes a connection over. `received` is what came behind the mark."""
+
+    def forked(self) -> None: ...
+    async def close(self) -> None: ...
+
+
 class Connection(asyncio.Protocol):
     """One stream. It writes piece by piece, as fast as the peer reads, and then ends.
 
@@ -43,7 +55,7 @@ class Connection(asyncio.Protocol):
     def __init__(self, streams: Streams, stream: int | None) -> None:
         self.stream = stream
         self._streams = streams
-        self._inbound = stream is None
+        self._inbound = self._unread = stream is None
         self._transport: asyncio.Transport | None = None
         self._unsent: deque[memoryview] = deque()
         self._unsent_bytes = 0
@@ -72,7 +84,15 @@ class Connection(asyncio.Protocol):
         self._streams.made(self, name("peername"), name("sockname"))
 
     def data_received(self, data: bytes) -> None:
-        if not self._ending:
+        first, self._unread = self._unread, False
+        guest = self._streams.guest
+        if self._ending:
+            return
+        if first and guest is not None and self._transport and data.startswith(guest.mark):
+            transport, self._transport = self._transport, None
+            self._streams.lost(self, None)  # for the core it ends without a byte
+            guest.welcome(transport, bytes(data[1:]))
+        else:
             self._streams.received(self, bytes(data))
 
     def eof_received(self) -> bool:
@@ -182,6 +202,7 @@ class Streams:
 
     Attributes:
         cut_off: how many streams ended before their peers had read everything.
+        guest: who shares the port.
     """
 
     def __init__(
@@ -195,6 +216,7 @@ class Streams:
     ) -> None:
         self.tcp_timeout = tcp_timeout
         self.cut_off = 0
+        self.guest: Guest | None = None
         self.loop = loop
         self._core = core
         self._pump = pump

@@ -550,6 +550,14 @@ cdef class Swim:
         self._let_go()
         return bool(told)
 
+    def run_of(self, bytes name):
+        cdef slice_t name_ = view_of(name)
+        cdef swim_t* s = self._hold()
+        cdef uint32_t index = find_row(s, name_)
+        cdef uint32_t run = 0 if index == NONE else row_at(s, index).run
+        self._let_go()
+        return run
+
     def can(self, bytes name, str ability):
         cdef slice_t name_ = view_of(name)
         cdef uint32_t bit = ability_of(ability)

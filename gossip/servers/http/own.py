@@ -57,7 +57,9 @@ def _check_kinds(request: Request, kinds: Iterable[Kind]) -> None:
     keep the agent from beginning a maintenance."""
     for each in () if request.scope is None else kinds:
         if isinstance(each, HTTP | GRPC | Script):
-            text = "a service cannot register checks with HTTP, GRPC or Args: use TTL, TCP or a file"
+            text = (
+                "a service cannot register checks with HTTP, GRPC or Args: use TTL, TCP or a file"
+            )
             raise Refusal(403, f"Permission denied: {text}")
         if each.id.startswith(_OF_THE_AGENT):
             raise Refusal(403, f"Permission denied: the check {_quoted(each.id)} is the agent's")

@@ -1,0 +1,231 @@
+"""Who listens to which topic, here and at other members, and so where a message goes."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Protocol
+
+from gossip._topics import bounds, frames
+from gossip._topics.frames import frame
+from gossip._topics.link import Link
+from gossip.errors import NoRoomError
+
+if TYPE_CHECKING:
+    from gossip._io.drivers.driver import Driver
+
+COUNTERS = (
+    "topic_connections",
+    "topic_messages_published",
+    "topic_dropped_for_member",
+    "topic_dropped_for_reader",
+    "topic_gaps",
+    "topic_connections_refused",
+)
+
+
+class Reader(Protocol):
+    """A listener in this process."""
+
+    def _put(self, data: bytes, sender: str) -> None: ...
+    def _gap(self) -> None: ...
+    def _end(self) -> None: ...
+
+
+class Exchange:
+    """The topics of one running node.
+
+    Attributes:
+        links: the accepted connections, by the name of the member.
+        counts: what `stats` shows.
+    """
+
+    def __init__(self, driver: Driver, counts: dict[str, int]) -> None:
+        self.driver = driver
+        self.links: dict[str, Link] = {}
+        self.counts = counts
+        counts.update(dict.fromkeys(COUNTERS, 0))
+        self._thread = threading.get_ident()
+        self._here: dict[bytes, tuple[Reader, ...]] = {}
+        self._there: dict[bytes, dict[Link, None]] = {}
+        self._confirming: dict[bytes, _Confirmation] = {}
+        self._burst = 0  # bytes that were published since `drain` last gave the loop a turn
+
+    # Publishing.
+
+    def publish(self, topic: bytes, data: bytes) -> int:
+        """Returns how many members listen. Any thread may call it."""
+        driver = self.driver
+        if driver.closed or self._thread != threading.get_ident():
+            driver.check_open()
+            driver.loop.call_soon_threadsafe(self._send, topic, data)
+            return len(self._there.get(topic, ())) + (topic in self._here)
+        return self._send(topic, data)
+
+    def _send(self, topic: bytes, data: bytes) -> int:
+        self.counts["topic_messages_published"] += 1
+        self._burst += len(data) + bounds.OVERHEAD_BYTES
+        links = self._there.get(topic, ())
+        if links:
+            small = len(data) <= bounds.PIECE_BYTES
+            message = frame(frames.MESSAGE, topic, data) if small else memoryview(data)
+            for link in links:
+                if not link.offer(topic, message):
+                    self.counts["topic_dropped_for_member"] += 1
+        if topic not in self._here:
+            return len(links)
+        self.deliver(topic, data, self.driver.name)
+        return len(links) + 1
+
+    def needs_drain(self, topic: bytes) -> bool:
+        if self._burst >= bounds.PIECE_BYTES:
+            return True
+        return any(link.behind and not link.slow for link in self._there.get(topic, ()))
+
+    async def drain(self, topic: bytes) -> None:
+        self._burst = 0
+        await asyncio.sleep(0)  # links write, and readers of this process read
+        behind = [link for link in self._there.get(topic, ()) if link.behind and not link.slow]
+        if not behind:
+            return
+        try:
+            async with asyncio.timeout(bounds.DRAIN_SECONDS):
+                for link in behind:
+                    await link.caught_up()
+        except TimeoutError:
+            for link in behind:
+                link.slow = link.behind
+
+    # Listening.
+
+    async def listen(self, topic: bytes, reader: Reader) -> None:
+        """Returns when the members know of it. Call `stop` even if this raises."""
+        readers = self._here.get(topic, ())
+        if not readers and len(self._here) >= bounds.TOPICS_MAX:
+            raise NoRoomError(f"this node listens to {bounds.TOPICS_MAX} topics already")
+        self._here[topic] = (*readers, reader)
+        if not readers:
+            self._announce(topic)
+        if topic in self._confirming:
+            await self._confirming[topic].over.wait()
+
+    def _announce(self, topic: bytes) -> None:
+        def over() -> None:
+            if self._confirming.get(topic) is confirmation:
+                del self._confirming[topic]
+
+        awaited = {link for link in self.links.values() if not link.late}
+        confirmation = _Confirmation(awaited, over)
+        if awaited:
+            self._confirming[topic] = confirmation
+        for link in self.links.values():
+            link.send(frame(frames.LISTEN, topic))
+            link.ask(partial(self._confirmed, topic, confirmation, link))
+
+    def _confirmed(
+        self, topic: bytes, confirmation: _Confirmation, link: Link, published: bool
+    ) -> None:
+        if not confirmation.drop(link) and published:
+            self.gap(topic)  # the listener went on before this member knew of it
+
+    def stop(self, topic: bytes, reader: Reader) -> None:
+        readers = tuple(each for each in self._here.get(topic, ()) if each is not reader)
+        if readers:
+            self._here[topic] = readers
+        elif self._here.pop(topic, None) and not self.driver.closed:
+            for link in self.links.values():
+                link.send(frame(frames.STOP, topic))
+
+    def gap(self, topic: bytes) -> None:
+        for reader in self._here.get(topic, ()):
+            reader._gap()
+
+    def gap_everywhere(self) -> None:
+        for topic in self._here:
+            self.gap(topic)
+
+    # What members say.
+
+    def deliver(self, topic: bytes, data: bytes, sender: str) -> None:
+        for reader in self._here.get(topic, ()):
+            reader._put(data, sender)
+
+    def obey(self, link: Link, kind: int, topic: bytes) -> None:
+        """Ignores kinds that it does not know. Raises ValueError."""
+        if kind == frames.LISTEN:
+            link.topics.add(topic)
+            self._there.setdefault(topic, {})[link] = None
+            if len(link.topics) > bounds.TOPICS_MAX:
+                raise ValueError("it listens to too many topics")
+        elif kind == frames.STOP and topic in link.topics:
+            link.topics.remove(topic)
+            self._forget(topic, link)
+        elif kind == frames.ASK:
+            published = self.counts["topic_messages_published"] > 0
+            link.send(frame(frames.ANSWER, b"", bytes([published])))
+        elif kind == frames.GAP:
+            self.gap(topic)
+
+    def _forget(self, topic: bytes, link: Link) -> None:
+        del self._there[topic][link]
+        if not self._there[topic]:
+            del self._there[topic]
+
+    # Links.
+
+    def add(self, link: Link, ready: Callable[[bool], None]) -> None:
+        """Tells a member what this node listens to. `ready` gets its answer."""
+        link.owner = self
+        self.links[link.hello.sender] = link
+        self.counts["topic_connections"] = len(self.links)
+        for topic in self._here:
+            link.send(frame(frames.LISTEN, topic))
+        link.ask(ready)
+
+    def remove(self, link: Link) -> None:
+        link.owner = None
+        del self.links[link.hello.sender]
+        self.counts["topic_connections"] = len(self.links)
+        for topic in link.topics:
+            self._forget(topic, link)
+        self.give_up_on(link)
+
+    def give_up_on(self, link: Link) -> None:
+        """Listeners do not wait for this member until it answers again."""
+        link.late = True
+        for confirmation in list(self._confirming.values()):
+            confirmation.drop(link)
+
+    def end_readers(self) -> None:
+        for readers in list(self._here.values()):
+            for reader in readers:
+                reader._end()
+
+
+class _Confirmation:
+    """Waits until some members have confirmed a new listener, or the time is over."""
+
+    def __init__(self, links: set[Link], ended: Callable[[], None]) -> None:
+        self.over = asyncio.Event()
+        self._links, self._ended = links, ended
+        if links:
+            loop = asyncio.get_running_loop()
+            self._timer = loop.call_later(bounds.CONFIRM_SECONDS, self._too_late)
+
+    def drop(self, link: Link) -> bool:
+        """Stops waiting for a member. Returns whether it was waited for."""
+        if link not in self._links:
+            return False
+        self._links.remove(link)
+        if not self._links:
+            self._timer.cancel()
+            self.over.set()
+            self._ended()
+        return True
+
+    def _too_late(self) -> None:
+        for link in list(self._links):
+            link.late = True
+            self.drop(link)

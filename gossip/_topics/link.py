@@ -1,0 +1,191 @@
+"""The connection with one member: cuts what comes into frames, and writes as fast as it reads."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from typing import Protocol, cast
+
+from gossip._topics import bounds, frames
+from gossip._topics.frames import HEAD, MESSAGE, Hello, frame
+from gossip._topics.outbox import Outbox
+
+
+class Owner(Protocol):
+    """Gets what a member says, once the link is accepted."""
+
+    def deliver(self, topic: bytes, data: bytes, sender: str) -> None: ...
+    def obey(self, link: Link, kind: int, topic: bytes) -> None: ...
+
+
+class Link(asyncio.Protocol):
+    """Carries only the greetings until it has an owner.
+
+    Args:
+        greeted: gets the other side's greeting, and raises ValueError to refuse it.
+        ended: is called when the connection is closed.
+
+    Attributes:
+        hello: what the other side said first.
+        topics: those that the member listens to.
+        questions: each gets one answer of the member, in turn: whether it has ever published.
+        ready: each side knows what the other listens to.
+        late: the member did not answer in time, so listeners do not wait for it.
+        slow: the member did not read in time, so `drain` does not wait for it.
+        unfinished: the member has sent messages, and has not said that it sent the last one.
+        fault: why this side refused the connection.
+    """
+
+    hello: Hello
+    _transport: asyncio.Transport
+
+    def __init__(
+        self, greeted: Callable[[Link, Hello], None], ended: Callable[[Link], None]
+    ) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._greeted: Callable[[Link, Hello], None] | None = greeted
+        self._ended = ended
+        self.owner: Owner | None = None
+        self.topics: set[bytes] = set()
+        self.questions: deque[Callable[[bool], None]] = deque()
+        self.ready = self.late = self.slow = self.unfinished = False
+        self.fault = ""
+        self.closed = asyncio.Event()
+        self._room = asyncio.Event()
+        self._outbox = Outbox()
+        self._paused = self._flush_due = self._leaving = False
+        self._rest = b""
+        self._pieces = bytearray()
+
+    # What the loop calls.
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        if not self.closed.is_set():
+            self._outbox = Outbox()
+            self.closed.set()
+            self._room.set()
+            self._ended(self)
+
+    def pause_writing(self) -> None:
+        self._paused = True
+
+    def resume_writing(self) -> None:
+        self._paused = False
+        self._flush_soon()
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            self._read(self._rest + data)
+        except ValueError as error:
+            self.fault = str(error)
+            self.abort()
+
+    # Reading.
+
+    def _read(self, data: bytes) -> None:
+        at, end, head = 0, len(data), HEAD.size
+        while end - at >= head:
+            size, kind, named = HEAD.unpack_from(data, at)
+            if not named <= size <= named + bounds.PIECE_BYTES:
+                raise ValueError("it sent no frame of topics; does only one side have a key?")
+            begin = at + head
+            if end - begin < size:
+                break
+            at, body = begin + size, begin + named
+            if kind == MESSAGE and self.owner is not None:
+                self.unfinished = True
+                self.owner.deliver(data[begin:body], data[body:at], self.hello.sender)
+            else:
+                self._handle(kind, data[begin:body], data[body:at])
+        self._rest = data[at:]
+
+    def _handle(self, kind: int, topic: bytes, data: bytes) -> None:
+        if self.owner is None:
+            if kind != frames.HELLO or self._greeted is None:
+                raise ValueError("it spoke before it was accepted")
+            self.hello, greeted, self._greeted = Hello.decode(data), self._greeted, None
+            greeted(self, self.hello)
+        elif kind in (frames.PIECE, frames.LAST_PIECE):
+            self.unfinished = True
+            self._pieces += data
+            if len(self._pieces) > bounds.MESSAGE_BYTES:
+                raise ValueError("it sent a message that is too large")
+            if kind == frames.LAST_PIECE:
+                whole, self._pieces = bytes(self._pieces), bytearray()
+                self.owner.deliver(topic, whole, self.hello.sender)
+        elif kind == frames.ANSWER:
+            if not self.questions:
+                raise ValueError("it answered without a question")
+            self.questions.popleft()(data == b"\1")
+            self.late = self.late and bool(self.questions)
+        elif kind == frames.BYE:
+            self.unfinished = False
+            self.abort()
+        else:
+            self.owner.obey(self, kind, topic)
+
+    # Writing.
+
+    def send(self, data: bytes) -> None:
+        """Sends a frame that must not be dropped. If those pile up, the connection ends."""
+        self._outbox.add(data)
+        if self._outbox.size > 2 * bounds.MEMBER_BYTES + bounds.MESSAGE_BYTES:
+            self.abort()
+        self._flush_soon()
+
+    def ask(self, answered: Callable[[bool], None]) -> None:
+        """Calls `answered` when the member has read all frames that `send` got so far."""
+        self.questions.append(answered)
+        self.send(frame(frames.ASK))
+
+    def offer(self, topic: bytes, message: bytes | memoryview) -> bool:
+        """Sends a message, unless too much waits. See `Outbox.offer`."""
+        if not self._flush_due:
+            self._flush_soon()
+        return self._outbox.offer(topic, message)
+
+    def _flush_soon(self) -> None:
+        """What is published in one turn of the loop leaves with one system call."""
+        if not self._flush_due:
+            self._flush_due = True
+            self._loop.call_soon(self.flush)
+
+    def flush(self) -> None:
+        """Gives the system as much as it takes now."""
+        self._flush_due = False
+        outbox, transport = self._outbox, self._transport
+        while outbox.size and not self._paused and not transport.is_closing():
+            transport.write(outbox.take())
+        if not self.behind:
+            self.slow = False
+            self._room.set()
+        if self._leaving and not outbox.size and not transport.is_closing():
+            self._leaving = False
+            transport.write(frame(frames.BYE))
+
+    @property
+    def behind(self) -> bool:
+        """Whether so much waits that the next message might be dropped."""
+        return self._outbox.size >= bounds.MEMBER_BYTES // 2
+
+    async def caught_up(self) -> None:
+        while self.behind:
+            self._room.clear()
+            await self._room.wait()
+
+    def say_bye(self) -> None:
+        """Sends what waits. The member then closes: if this side did, a reset could destroy the
+        last messages."""
+        self._leaving = True
+        self.flush()
+
+    def close(self) -> None:
+        self.flush()
+        self._transport.close()
+
+    def abort(self) -> None:
+        self._transport.abort()

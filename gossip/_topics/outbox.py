@@ -1,0 +1,90 @@
+"""What waits to be sent to one member, and in which order it leaves."""
+
+from __future__ import annotations
+
+from collections import Counter, deque
+
+from gossip._topics import bounds
+from gossip._topics.frames import GAP, LAST_PIECE, PIECE, frame
+
+
+class Outbox:
+    """Has two lanes. Large messages take the slow one, and so do the messages that follow them in
+    their topic. So each topic keeps its order, and others do not wait behind it.
+
+    Attributes:
+        size: how many bytes wait.
+    """
+
+    def __init__(self) -> None:
+        self.size = 0
+        self._largest = 0  # of the messages since the outbox was last empty
+        self._fast: deque[bytes] = deque()
+        self._taken = 0  # frames that have left the fast lane
+        # A topic; a frame, or data to cut; and how many fast frames must leave before it.
+        self._slow: deque[tuple[bytes, bytes | memoryview, int]] = deque()
+        self._slow_topics: Counter[bytes] = Counter()
+        self._missed: dict[bytes, None] = {}
+
+    def add(self, data: bytes) -> None:
+        """Adds a frame that must not be dropped."""
+        self._fast.append(data)
+        self.size += len(data)
+
+    def offer(self, topic: bytes, message: bytes | memoryview) -> bool:
+        """Adds a small message as its frame, or a large one as a view of its data.
+
+        Returns False if there is no room. The member is then told of the gap.
+        """
+        size = len(message)
+        largest = size if size > self._largest else self._largest
+        if self.size + size > bounds.MEMBER_BYTES + largest:
+            self._missed[topic] = None
+            return False
+        self._largest = largest
+        if self._missed:
+            self._tell_gaps()
+        self._queue(topic, message)
+        return True
+
+    def _queue(self, topic: bytes, message: bytes | memoryview) -> None:
+        self.size += len(message)
+        if isinstance(message, bytes) and topic not in self._slow_topics:
+            self._fast.append(message)
+        else:
+            self._slow.append((topic, message, self._taken + len(self._fast)))
+            self._slow_topics[topic] += 1
+
+    def _tell_gaps(self) -> None:
+        for topic in self._missed:
+            self._queue(topic, frame(GAP, topic))
+        self._missed.clear()
+
+    def take(self) -> bytes:
+        """The next bytes to send: about one piece from each lane."""
+        parts, size, fast = [], 0, self._fast
+        while fast and size < bounds.PIECE_BYTES:
+            parts.append(part := fast.popleft())
+            size += len(part)
+        self.size -= size
+        self._taken += len(parts)
+        enough = self.size - bounds.PIECE_BYTES
+        while self._slow and self.size > enough and self._slow[0][2] <= self._taken:
+            parts.append(self._take_slow())
+        if not self.size:
+            self._largest = 0
+            self._tell_gaps()
+        return b"".join(parts)
+
+    def _take_slow(self) -> bytes:
+        topic, message, after = self._slow[0]
+        if isinstance(message, memoryview) and len(message) > bounds.PIECE_BYTES:
+            self._slow[0] = topic, message[bounds.PIECE_BYTES :], after
+            self.size -= bounds.PIECE_BYTES
+            return frame(PIECE, topic, message[: bounds.PIECE_BYTES])
+        self._slow.popleft()
+        self.size -= len(message)
+        self._slow_topics[topic] -= 1
+        if not self._slow_topics[topic]:
+            del self._slow_topics[topic]
+        return message if isinstance(message, bytes) else frame(LAST_PIECE, topic, message)

@@ -1,0 +1,313 @@
+"""Keeps one link with each member that has topics. The one with the smaller name calls.
+
+The pool says who is there and who has failed, so a link needs no heartbeat of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import random
+import ssl
+import time
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from gossip._topics import bounds
+from gossip._topics.exchange import Exchange
+from gossip._topics.frames import MARK, Hello
+from gossip._topics.lines import Lines
+from gossip._topics.link import Link
+from gossip.events import (
+    Event,
+    MemberAnswers,
+    MemberFailed,
+    MemberJoined,
+    MemberSilent,
+    MemberUpdated,
+)
+from gossip.members import Member, Status, encode_name
+
+if TYPE_CHECKING:
+    from gossip._io.drivers.driver import Driver
+
+FIRST_PAUSE = 0.02
+
+
+class Peers:
+    """The guest of a driver: it gets the connections to the gossip port that begin with `mark`."""
+
+    mark = MARK
+
+    def __init__(self, driver: Driver, label: str, counts: dict[str, int]) -> None:
+        self.exchange = Exchange(driver, counts)
+        self._driver, self._label = driver, label
+        self._links = self.exchange.links
+        self._lines = Lines(driver.keyring)
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._calls: set[str] = set()
+        self._pausing: dict[str, asyncio.Event] = {}
+        self._callers: dict[Link, bool] = {}  # not accepted yet; True once they have greeted
+        self._runs: dict[Link, int] = {}  # what the pool said of each member when its link began
+        self._broken: set[str] = set()  # their last messages may be lost, and nobody was told yet
+        self._refused: set[str] = set()  # one side had no room
+        self._told_limit = False
+        self._changed = asyncio.Event()
+        self._events = driver.hub.subscribe(
+            (MemberJoined, MemberUpdated, MemberFailed, MemberSilent, MemberAnswers)
+        )
+        self._start(self._follow())
+        self._start(self._look_often())
+        driver.share_port(self)
+
+    async def met_all(self) -> None:
+        """Waits until each member that has topics is linked, so that it gets the first message."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(bounds.CONFIRM_SECONDS):
+                for member in self._driver.layer.members():
+                    while not self._driver.closed and self._awaited(member.name):
+                        self._changed.clear()
+                        await self._changed.wait()
+
+    def _awaited(self, name: str) -> bool:
+        link, member = self._links.get(name), self._peer(name)
+        if member is None or member.silent or name in self._refused:
+            return False
+        return link is None or not link.ready
+
+    async def close(self) -> None:
+        """Sends what was published, closes all links, and ends the readers."""
+        self._changed.set()
+        try:
+            for link in self._links.values():
+                link.say_bye()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(bounds.DRAIN_SECONDS):
+                    for link in [each for each in self._links.values() if not each.late]:
+                        await link.closed.wait()
+        finally:
+            self._lines.drop_all()
+            self.exchange.end_readers()
+            for task in self._tasks:
+                task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await asyncio.sleep(0)  # transports close their sockets in the next turn
+
+    def forked(self) -> None:
+        self._lines.forked()
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+        task = self._driver.loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    # What the pool says.
+
+    def _peer(self, name: str) -> Member | None:
+        """Another member of this name, if it is up and has topics."""
+        driver = self._driver
+        if driver.closed or name == driver.name or not driver.core.can(encode_name(name), "topics"):
+            return None
+        member = driver.layer.member(name)
+        return None if member is None or member.status in (Status.FAILED, Status.LEFT) else member
+
+    def _run_of(self, name: str) -> int:
+        return self._driver.core.run_of(encode_name(name))
+
+    async def _follow(self) -> None:
+        async for event in self._events:
+            if not self._driver.closed:
+                self._hear(event)
+
+    def _hear(self, event: Event) -> None:
+        match event:
+            case MemberSilent(member) | MemberFailed(member) if member.name in self._links:
+                link = self._links[member.name]
+                self.exchange.give_up_on(link)
+                link.ask(lambda _: None)  # its answer shows that it is back
+            case MemberJoined(member) | MemberUpdated(member) | MemberAnswers(member):
+                self._drop_if_gone(member.name)
+                if member.name in self._pausing and member.name not in self._refused:
+                    self._pausing.pop(member.name).set()  # a new process need not wait
+                self._keep_calling(member.name)
+                self._accept_callers()
+        self._changed.set()
+
+    async def _look_often(self) -> None:
+        """No event tells of new abilities or keys, so this looks for them."""
+        while not self._driver.closed:
+            for name, link in list(self._links.items()):
+                if not self._lines.trusted(link):
+                    self._lines.drop(link)
+                self._drop_if_gone(name)
+            for member in self._driver.layer.members():
+                self._keep_calling(member.name)
+            self._accept_callers()
+            self._refused = set(filter(self._peer, self._refused))
+            if gone := {name for name in self._broken if self._peer(name) is None}:
+                self._broken -= gone
+                self.exchange.gap_everywhere()
+            await asyncio.sleep(bounds.LOOK_SECONDS)
+
+    def _drop_if_gone(self, name: str) -> None:
+        link = self._links.get(name)
+        if link is not None and self._is_gone(name, link):
+            self._lines.drop(link)
+
+    def _is_gone(self, name: str, link: Link) -> bool:
+        """News about an old process can arrive after its successor has connected."""
+        member, run = self._driver.layer.member(name), self._run_of(name)
+        if member is None:
+            return True
+        if run in (0, link.hello.run):
+            return member.status == Status.FAILED
+        return run != self._runs[link]
+
+    # Calling.
+
+    def _keep_calling(self, name: str) -> None:
+        if self._driver.name < name and name not in self._calls and self._peer(name) is not None:
+            self._calls.add(name)
+            self._start(self._call_while_up(name))
+
+    async def _call_while_up(self, name: str) -> None:
+        pause, loop = FIRST_PAUSE, self._driver.loop
+        while (member := self._peer(name)) is not None:
+            begun = loop.time()
+            link = await self._call(member)
+            if link.ready and loop.time() - begun > bounds.LOOK_SECONDS:
+                pause = FIRST_PAUSE
+            longest = bounds.REDIAL_FULL_SECONDS if name in self._refused else pause
+            await self._pause(name, longest * random.uniform(0.5, 1))
+            pause = min(2 * pause, bounds.REDIAL_SECONDS)
+        self._calls.remove(name)
+
+    async def _pause(self, name: str, seconds: float) -> None:
+        news = self._pausing[name] = asyncio.Event()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await news.wait()
+        self._pausing.pop(name, None)
+
+    async def _call(self, member: Member) -> Link:
+        """Returns the link when it has ended."""
+        full = self._is_full(member.name)
+        link = Link(partial(self._answered, member.name, full), self._ended)
+
+        async def greet() -> None:
+            await self._lines.call(link, member.address)
+            link.send(self._hello(member.name, full))
+
+        await self._keep(link, member.name, greet)
+        return link
+
+    def _answered(self, name: str, full: bool, link: Link, hello: Hello) -> None:
+        self._check(hello)
+        if hello.sender != name:
+            raise ValueError(f"{hello.sender} has its address now")
+        self._accept(link, full or self._is_full(name))
+
+    # Being called.
+
+    def welcome(self, transport: asyncio.Transport, received: bytes) -> None:
+        if len(self._callers) >= bounds.GREETINGS_MAX:
+            self._lines.drop(next(iter(self._callers)))
+        link = Link(self._called, self._ended)
+        self._callers[link] = False
+        caller = str((transport.get_extra_info("peername") or "?")[0])
+        self._lines.take(link, transport, received)
+        self._start(self._keep(link, caller, partial(self._lines.secure, link)))
+
+    def _called(self, link: Link, hello: Hello) -> None:
+        self._check(hello)
+        self._callers[link] = True
+        self._accept_callers()
+
+    def _accept_callers(self) -> None:
+        """A caller waits until the pool knows its process: only members may use topics."""
+        for link in [each for each, greeted in self._callers.items() if greeted]:
+            name = link.hello.sender
+            if self._peer(name) is not None and self._run_of(name) in (0, link.hello.run):
+                del self._callers[link]
+                full = self._is_full(name)
+                link.send(self._hello(name, full))
+                self._accept(link, full)
+
+    # Both sides.
+
+    async def _keep(self, link: Link, who: str, begin: Callable[[], Awaitable[None]]) -> None:
+        """Opens a link with `begin`, and waits until it has ended."""
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(bounds.GREETING_SECONDS):
+                    await begin()
+                    await link.closed.wait()
+            if link.owner is not None:
+                await link.closed.wait()
+        except ssl.SSLError as error:
+            link.fault = f"the two sides do not have the same key ({error.reason})"
+        except OSError:
+            pass  # the pool finds out whether the member has failed
+        finally:
+            self._lines.drop(link)
+        if link.fault:
+            self.exchange.counts["topic_connections_refused"] += 1
+            self._warn("no topics with %s: %s", who, link.fault)
+
+    def _hello(self, to: str, full: bool) -> bytes:
+        name = self._driver.name
+        return Hello(name, to, self._label, self._run_of(name), full).encode()
+
+    def _check(self, hello: Hello) -> None:
+        if self._driver.closed:
+            raise ValueError  # without a text, because the other side has done nothing wrong
+        if hello.label != self._label:
+            raise ValueError("it has another label")
+        if hello.receiver != self._driver.name:
+            raise ValueError(f"it wants to reach {hello.receiver}")
+
+    def _is_full(self, name: str) -> bool:
+        return name not in self._links and len(self._links) >= bounds.CONNECTIONS_MAX
+
+    def _accept(self, link: Link, full: bool) -> None:
+        name = link.hello.sender
+        if full or link.hello.full:
+            self._refuse(link, self._driver.name if full else name)
+            return
+        if name in self._links:
+            self._lines.drop(self._links[name])
+        self._refused.discard(name)
+        self._runs[link] = self._run_of(name)
+        self.exchange.add(link, partial(self._ready, link))
+
+    def _refuse(self, link: Link, full: str) -> None:
+        link.close()
+        self._refused.add(link.hello.sender)
+        self.exchange.counts["topic_connections_refused"] += 1
+        self.exchange.gap_everywhere()
+        self._changed.set()
+        if not self._told_limit:
+            self._told_limit = True
+            text = "no topics with %s: %s has reached the limit of %d connections for topics"
+            self._warn(text, link.hello.sender, full, bounds.CONNECTIONS_MAX)
+
+    def _ready(self, link: Link, published: bool) -> None:
+        """The member knows the listeners here. Only now can they make up for a gap for good."""
+        link.ready = True
+        if published or link.hello.sender in self._broken:
+            self._broken.discard(link.hello.sender)
+            self.exchange.gap_everywhere()
+        self._changed.set()
+
+    def _ended(self, link: Link) -> None:
+        self._callers.pop(link, None)
+        if link.owner is not None:
+            del self._runs[link]
+            self.exchange.remove(link)
+            if link.unfinished:
+                self._broken.add(link.hello.sender)
+
+    def _warn(self, text: str, *arguments: object) -> None:
+        self._driver.reporter.write(logging.WARNING, "topics", time.monotonic(), text, *arguments)

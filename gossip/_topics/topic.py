@@ -1,0 +1,219 @@
+"""What users hold: a topic, and its messages."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import logging
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple, Self
+
+from gossip._checks import check_timeout, checked_payload
+from gossip._io.drivers.requests import within
+from gossip._patience import at_most
+from gossip._topics import bounds
+from gossip.errors import ArgumentError, StateError, TimeoutExpired, WrongTypeError
+
+if TYPE_CHECKING:
+    from gossip._topics.exchange import Exchange
+
+_log = logging.getLogger("gossip")
+
+
+class TopicMessage(NamedTuple):
+    """A message of a topic.
+
+    Attributes:
+        data: what was published.
+        sender: the name of the member that published it.
+    """
+
+    data: bytes
+    sender: str
+
+
+class Topic:
+    """Messages to every member that listens: `node.topic(name)`.
+
+        async with node.topic("room:7", on_gap=reload) as room:   # listens from here on
+            room.publish(b"hello")
+            async for message in room:
+                print(message.sender, message.data)
+
+    A message arrives at most once, and in the order in which its sender published to this topic.
+    Nothing is kept for members that listen later. You can publish without listening.
+
+    While you do not read, 8 MiB of messages wait. Then the oldest are dropped, and `on_gap` is
+    called. The iteration ends with the block, or when the node is closed. Only one task may read.
+
+    Attributes:
+        name: the name of the topic.
+    """
+
+    def __init__(
+        self, exchange: Callable[[], Exchange], name: str, on_gap: Callable[[], object] | None
+    ) -> None:
+        if on_gap is not None and not callable(on_gap):
+            raise WrongTypeError(f"on_gap is a function, not {type(on_gap).__name__}")
+        self.name = name
+        self._key = _encoded(name)
+        self._exchange = exchange
+        self._on_gap = on_gap
+        self._messages: deque[TopicMessage] = deque()
+        self._size = self._largest = 0
+        self._listening = self._listened = self._gap_due = False
+        self._reader: asyncio.Future[None] | None = None
+        self._telling: asyncio.Task[None] | None = None
+
+    def publish(self, data: bytes) -> int:
+        """Sends a message to every member that listens now, this one included.
+
+        Returns how many members listen. Never waits, and any thread may call it. A member that
+        reads too slowly misses messages, and is told so; `drain` avoids that in a burst.
+
+        Raises:
+            ArgumentError: the message has more than 16 MiB.
+        """
+        if type(data) is not bytes:
+            data = checked_payload(data, "a message")
+        if len(data) > bounds.MESSAGE_BYTES:
+            raise ArgumentError(
+                f"a message has at most {bounds.MESSAGE_BYTES} bytes, not {len(data)}"
+            )
+        return self._exchange().publish(self._key, data)
+
+    async def drain(self, *, timeout: float | None = None) -> None:
+        """Waits until all listeners have room for more. Call it in loops that publish much.
+
+        It waits at most a second. A member that has not caught up by then misses messages, and is
+        not waited for again until it has.
+
+        Raises:
+            TimeoutExpired: it took longer than `timeout`.
+        """
+        exchange = self._exchange()
+        if timeout is not None or exchange.driver.closed or exchange.needs_drain(self._key):
+            exchange.driver.check_loop()
+            check_timeout(timeout)
+            await within(timeout, exchange.drain(self._key), "the drain")
+
+    async def __aenter__(self) -> Self:
+        """Listens. Returns when the other members know it, so you get all that they publish later.
+
+        A member that does not answer within 2 s is not waited for; `on_gap` makes up for that.
+
+        Raises:
+            NoRoomError: the node listens to 100,000 topics already.
+            StateError: this object listens already.
+        """
+        exchange = self._exchange()
+        exchange.driver.check_loop()
+        if self._listening:
+            raise StateError(f"this object listens to {self.name!r} already: call topic() again")
+        self._listening = self._listened = True
+        try:
+            await exchange.listen(self._key, self)
+        except BaseException:
+            self._end()
+            raise
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._end()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> TopicMessage:
+        while not self._messages:
+            if not self._listened:
+                raise StateError(f"nothing listens to {self.name!r}: read it in its `with` block")
+            if not self._listening:
+                raise StopAsyncIteration
+            if self._reader is not None:
+                raise StateError("another task already waits for this topic: make one for each")
+            self._largest = 0
+            self._reader = asyncio.get_running_loop().create_future()
+            try:
+                await self._reader
+            finally:
+                self._reader = None
+        message = self._messages.popleft()
+        self._size -= len(message[0]) + bounds.OVERHEAD_BYTES
+        return message
+
+    async def get(self, *, timeout: float | None = None) -> TopicMessage:
+        """Waits for the next message and returns it.
+
+        Raises:
+            TimeoutExpired: none came within `timeout` seconds.
+            StateError: this object does not listen.
+        """
+        try:
+            async with at_most(timeout):
+                return await anext(self)
+        except TimeoutError:
+            raise TimeoutExpired(f"no message came within {timeout} s") from None
+        except StopAsyncIteration:
+            raise StateError("the topic has ended: its block is over, or its node closed") from None
+
+    def __repr__(self) -> str:
+        return f"<Topic {self.name}>"
+
+    # What the exchange calls.
+
+    def _put(self, data: bytes, sender: str) -> None:
+        self._messages.append(_new(TopicMessage, (data, sender)))
+        size = len(data) + bounds.OVERHEAD_BYTES
+        self._size += size
+        if size > self._largest:
+            self._largest = size
+        while self._size > bounds.READER_BYTES + self._largest:
+            self._size -= len(self._messages.popleft().data) + bounds.OVERHEAD_BYTES
+            self._exchange().counts["topic_dropped_for_reader"] += 1
+            self._gap()
+        if self._reader is not None and not self._reader.done():
+            self._reader.set_result(None)
+
+    def _gap(self) -> None:
+        if self._gap_due:
+            return
+        self._gap_due = True
+        if self._telling is None:
+            self._telling = self._exchange().driver.loop.create_task(self._tell_gaps())
+
+    async def _tell_gaps(self) -> None:
+        """Calls `on_gap` one at a time. All gaps during a call lead to one further call."""
+        while self._gap_due and self._listening:
+            self._gap_due = False
+            self._exchange().counts["topic_gaps"] += 1
+            try:
+                if self._on_gap is not None and inspect.isawaitable(result := self._on_gap()):
+                    await result
+            except Exception:
+                _log.exception("on_gap of the topic %r raised an error", self.name)
+        self._telling, self._gap_due = None, False
+
+    def _end(self) -> None:
+        self._listening = self._gap_due = False
+        self._exchange().stop(self._key, self)
+        if self._telling is not None:
+            self._telling.cancel()
+            self._telling = None
+        if self._reader is not None and not self._reader.done():
+            self._reader.set_result(None)
+
+
+_new = tuple.__new__  # twice as fast as the constructor of a named tuple
+
+
+def _encoded(name: str) -> bytes:
+    if not isinstance(name, str):
+        raise WrongTypeError(f"the name of a topic is a string, not {type(name).__name__}")
+    key = name.encode(errors="surrogatepass")
+    if not 0 < len(key) <= bounds.NAME_BYTES:
+        raise ArgumentError(
+            f"the name of a topic has 1 to {bounds.NAME_BYTES} bytes, not {len(key)}"
+        )
+    return key

@@ -1,0 +1,87 @@
+"""A topic without async. Each call goes to its asyncio twin on the loop of the node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Self
+
+from gossip._topics import topic
+from gossip._topics.topic import TopicMessage
+from gossip.blocking.twins import documented_by
+from gossip.errors import ClosedError, StateError, TimeoutExpired
+
+if TYPE_CHECKING:
+    from gossip._io.handles.pipe import Pipe
+    from gossip.blocking.node import Node
+
+
+@documented_by(topic.Topic)
+class Topic:
+    """Messages to every member that listens: `node.topic(name)`. See `gossip.Topic`.
+
+        with node.topic("room:7", on_gap=reload) as room:   # listens from here on
+            room.publish(b"hello")
+            for message in room:
+                print(message.sender, message.data)
+
+    Several threads may read it; each message goes to one of them. `on_gap` runs on a thread of its
+    own.
+
+    Attributes:
+        name: the name of the topic.
+    """
+
+    def __init__(self, owner: Node, name: str, on_gap: Callable[[], object] | None) -> None:
+        self.name = name
+        self._owner = owner
+        aside = partial(asyncio.to_thread, on_gap) if callable(on_gap) else on_gap
+        self._twin = owner._serf.topic(name, on_gap=aside)
+        self._pipe: Pipe[TopicMessage] | None = None
+
+    def publish(self, data: bytes) -> int:
+        return self._owner._portal.here(self._twin.publish, data)
+
+    def drain(self, *, timeout: float | None = None) -> None:
+        self._owner._wait(self._twin.drain, timeout=timeout)
+
+    def __enter__(self) -> Self:
+        async def listen() -> Pipe[TopicMessage]:
+            return self._owner._piped(await self._twin.__aenter__(), "a message")
+
+        self._pipe = self._owner._portal.wait(None, listen, "the listening")
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        portal = self._owner._portal
+        if not portal.forked_away:
+            with contextlib.suppress(ClosedError):
+                portal.here(self._twin._end)
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> TopicMessage:
+        message = self._listening().take(None)
+        if message is None:
+            raise StopIteration
+        return message
+
+    def get(self, *, timeout: float | None = None) -> TopicMessage:
+        pipe = self._listening()
+        message = pipe.take(timeout)
+        if message is not None:
+            return message
+        if pipe.over:
+            raise StateError("the topic has ended: its block is over, or its node closed")
+        raise TimeoutExpired(f"no message came within {timeout} s")
+
+    def _listening(self) -> Pipe[TopicMessage]:
+        if self._pipe is None:
+            raise StateError(f"nothing listens to {self.name!r}: read it in its `with` block")
+        return self._pipe
+
+    def __repr__(self) -> str:
+        return repr(self._twin)

@@ -1,0 +1,109 @@
+"""The layer for Channels and the managers for python-socketio, in one process."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import queue
+
+import pytest
+
+import gossip
+from gossip._topics import bounds
+
+from .nodes import SECONDS_MAX, SERF, blocking_node, serf_node
+from .processes import need
+
+
+@pytest.fixture(autouse=True)
+def _patient(monkeypatch):
+    monkeypatch.setattr(bounds, "CONFIRM_SECONDS", SECONDS_MAX)
+
+
+def layer(name, **settings):
+    need("channels")
+    from gossip.contrib.channels import GossipChannelLayer
+
+    return GossipChannelLayer(name=name, **SERF | settings)
+
+
+@contextlib.asynccontextmanager
+async def layers(**settings):
+    async with serf_node("seed") as seed, contextlib.AsyncExitStack() as stack:
+        made = [layer(name, seeds=[str(seed.address)], **settings) for name in "ab"]
+        for each in made:
+            stack.push_async_callback(each.close)
+            await each.new_channel()
+        yield made
+
+
+async def test_a_channel_gets_what_another_process_sends_to_it_or_to_its_groups():
+    async with layers() as (a, b):
+        inside, outside = await b.new_channel(), await b.new_channel()
+        for channel in (inside, outside):
+            await b.group_add("room", channel)
+        await b.group_discard("room", outside)
+        await b.group_discard("never-added", outside)
+        await a.group_send("room", {"type": "said", "data": b"\0", "ids": {7: None}})
+        assert await b.receive(inside) == {"type": "said", "data": b"\0", "ids": {7: None}}
+        for number in range(3):
+            await a.send(outside, {"number": number})
+        assert [(await b.receive(outside))["number"] for _ in range(3)] == [0, 1, 2]
+        with pytest.raises(gossip.ArgumentError, match="another process"):
+            await a.group_add("room", inside)
+
+
+async def test_a_named_channel_is_reached_until_its_receiver_is_cancelled():
+    async with layers() as (a, b):
+        await b.group_add("workers", "thumbnails")
+        await a.send("thumbnails", {"type": "first"})
+        assert await b.receive("thumbnails") == {"type": "first"}
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(b.receive("thumbnails"), 0.01)
+        await b.group_send("workers", {"type": "for nobody"})
+        await b.group_add("others", "thumbnails")
+        await b.group_send("others", {"type": "second"})
+        assert await b.receive("thumbnails") == {"type": "second"}
+
+
+def test_a_layer_serves_many_loops_and_a_full_channel_loses_its_oldest_messages(caplog):
+    own = layer("a", capacity=2)
+    try:
+        channel = asyncio.run(own.new_channel())
+        for number in range(5):
+            asyncio.run(own.send(channel, {"number": number}))
+        assert [asyncio.run(own.receive(channel))["number"] for _ in range(2)] == [3, 4]
+    finally:
+        asyncio.run(own.close())
+    assert caplog.text.count("is full") == 1
+
+
+async def test_a_layer_whose_node_cannot_start_says_why_and_tries_again():
+    async with serf_node("holder") as holder:
+        own = layer("a", bind=str(holder.address))
+        with pytest.raises(gossip.BindError):
+            await own.new_channel()
+    assert "!" in await own.new_channel()
+    await own.close()
+
+
+def test_a_script_emits_to_a_server_on_threads():
+    need("socketio")
+    import socketio
+
+    from gossip.contrib.socketio import GossipManager
+
+    packets = queue.Queue()
+    with blocking_node("server", topics=True) as node:
+        manager = GossipManager(node=node)
+        server = socketio.Server(client_manager=manager, async_mode="threading")
+        server.eio.send_packet = lambda client, packet: packets.put((client, packet.data))
+        manager.initialize()
+        manager.connect("client", "/")
+        script = GossipManager(write_only=True, name="script", seeds=[str(node.address)], **SERF)
+        with contextlib.closing(script), contextlib.closing(manager):
+            script.emit("said", "hello")
+            assert packets.get(timeout=SECONDS_MAX) == ("client", '2["said","hello"]')
+        manager.thread.join()
+        with pytest.raises(gossip.ArgumentError, match="not both"):
+            GossipManager(node=node, bind="127.0.0.1:0")

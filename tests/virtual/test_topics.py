@@ -1,0 +1,241 @@
+"""Topics while members crash, freeze, restart and lose each other."""
+
+import asyncio
+import logging
+
+import pytest
+
+import gossip
+import gossip.sim
+from gossip._topics import bounds
+
+KEY = bytes(range(32))
+MIB = 1 << 20
+
+
+class Log:
+    """What one listener got, and how often it was told of a gap."""
+
+    def __init__(self):
+        self.heard, self.gaps = [], 0
+
+    def gap(self):
+        self.gaps += 1
+
+
+async def listener(name, log, settings):
+    async with (
+        gossip.Node(name, **{"topics": True} | settings) as node,
+        node.topic("news", on_gap=log.gap) as news,
+    ):
+        async for message in news:
+            log.heard.append(message.data)
+
+
+async def idle(name, settings):
+    async with gossip.Node(name, **settings):
+        await asyncio.Event().wait()
+
+
+async def pool(world, *names, **settings):
+    logs = [Log() for _ in names]
+    hosts = [
+        await world.run(listener, name, log, settings)
+        for name, log in zip(names, logs, strict=True)
+    ]
+    await asyncio.sleep(3)
+    return hosts, logs
+
+
+def counted(node, name):
+    return node.stats().serf[f"topic_{name}"]
+
+
+@pytest.mark.parametrize("key", [None, KEY])
+@gossip.sim.test(seeds=3)
+async def test_messages_of_any_size_come_in_order_through_a_bad_network(world, key):
+    _, logs = await pool(world, "a", "c", key=key)
+    async with gossip.Node("b", topics=True, key=key) as node:
+        world.network(loss=0.02, delay=(0.001, 0.005))
+        sizes = [0, 1, bounds.PIECE_BYTES, bounds.PIECE_BYTES + 1, 3, MIB, 2 * bounds.PIECE_BYTES]
+        sent = [bytes([number]) * size for number, size in enumerate(sizes * 3)]
+        assert {node.topic("news").publish(data) for data in sent} == {2}
+        assert node.topic("other").publish(b"for nobody") == 0
+        await world.until(lambda: all(len(log.heard) == len(sent) for log in logs))
+    assert [(log.heard == sent, log.gaps) for log in logs] == [(True, 0)] * 2
+
+
+@gossip.sim.test(seeds=5)
+async def test_a_new_listener_gets_the_very_next_message(world):
+    (host,), _ = await pool(world, "m")
+    for name in ("a", "z"):  # the one calls, the other is called
+        async with gossip.Node(name, topics=True) as node, node.topic("room") as room:
+            assert host.node.topic("room").publish(b"now") == 1
+            assert await room.get(timeout=1) == (b"now", "m")
+        assert host.node.topic("room").publish(b"late") == 0
+
+
+@gossip.sim.test
+async def test_a_small_message_passes_the_largest_one_of_another_topic(world):
+    (host,), (log,) = await pool(world, "a")
+    async with gossip.Node("b", topics=True) as node, node.topic("large") as large:
+        async with node.topic("small") as small:
+            host.node.topic("large").publish(bytes(bounds.MESSAGE_BYTES))
+            host.node.topic("large").publish(b"behind it")
+            host.node.topic("small").publish(b"quick")
+            assert (await small.get()).data == b"quick"
+        with pytest.raises(gossip.TimeoutExpired):
+            await large.get(timeout=0.001)
+        await asyncio.sleep(5)
+        assert len((await large.get()).data) == bounds.MESSAGE_BYTES
+        assert (await large.get()).data == b"behind it"
+    assert not log.heard
+
+
+@gossip.sim.test
+async def test_a_frozen_member_costs_a_second_once_and_is_told_what_it_missed(world):
+    (frozen, _), (missing, well) = await pool(world, "frozen", "well")
+    async with gossip.Node("sender", topics=True) as node:
+        world.stall(frozen, 3)
+        news, begun = node.topic("news"), world.now
+        for _ in range(30):
+            news.publish(bytes(MIB))
+            await news.drain()
+        assert 1 <= world.now - begun < 1.5
+        async with node.topic("other"):
+            assert world.now - begun < 1.5
+        await asyncio.sleep(4)
+        assert (len(well.heard), well.gaps) == (30, 0)
+        assert 8 <= len(missing.heard) == 30 - counted(node, "dropped_for_member") <= 10
+        assert missing.gaps == 1
+
+
+@gossip.sim.test
+async def test_a_listener_that_did_not_wait_for_a_frozen_member_is_told_when_it_answers(world):
+    (frozen,), _ = await pool(world, "frozen", silence_timeout=0)
+    log = Log()
+    async with gossip.Node("b", topics=True, silence_timeout=0) as node:
+        frozen.node.topic("room").publish(b"for nobody")
+        world.stall(frozen, 3)
+        begun = world.now
+        async with node.topic("room", on_gap=log.gap), node.topic("second"):
+            assert world.now - begun == pytest.approx(bounds.CONFIRM_SECONDS, abs=0.01)
+            assert log.gaps == 0
+            await world.until(lambda: log.gaps, within=2)
+
+
+@gossip.sim.test
+async def test_a_slow_reader_loses_the_oldest_messages_and_other_readers_lose_nothing(world):
+    (host,), (well,) = await pool(world, "a")
+    log = Log()
+    async with gossip.Node("b", topics=True) as node, node.topic("news", on_gap=log.gap) as news:
+        for number in range(20):
+            host.node.topic("news").publish(bytes([number]) * MIB)
+            await asyncio.sleep(0.1)
+        assert counted(node, "dropped_for_reader") == 12
+    assert [message.data[0] async for message in news] == list(range(12, 20))
+    assert log.gaps
+    assert (len(well.heard), well.gaps) == (20, 0)
+
+
+@pytest.mark.parametrize("seconds", [2, 60])
+@gossip.sim.test(seeds=3)
+async def test_what_a_partition_hides_arrives_later_or_is_told_as_a_gap(world, seconds):
+    (a, b), (_, log) = await pool(world, "a", "b")
+    world.partition([a], [b])
+    await asyncio.sleep(seconds)
+    a.node.topic("news").publish(b"during")
+    world.heal()
+    await world.until(lambda: log.heard or log.gaps, within=120)
+    assert (log.heard, log.gaps) == (([b"during"], 0) if seconds == 2 else ([], 1))
+    assert a.node.topic("news").publish(b"after") == 2
+    await world.until(lambda: b"after" in log.heard, within=1)
+
+
+@pytest.mark.parametrize("how", ["kill", "crash"])
+@pytest.mark.parametrize("victim", [0, 1])
+@gossip.sim.test(seeds=3)
+async def test_a_member_that_restarts_is_heard_again(world, how, victim):
+    hosts, logs = await pool(world, "a", "b")
+    host, other, log = hosts[victim], hosts[1 - victim], logs[1 - victim]
+    host.node.topic("news").publish(b"before")
+    await asyncio.sleep(1)
+    getattr(world, how)(host)
+    await world.restart(host)
+    await world.until(lambda: log.gaps, within=10)  # its last messages may be lost
+    await world.until(lambda: host.node.topic("news").publish(b"probe") == 2, within=10)
+    await world.until(lambda: b"probe" in log.heard, within=1)
+    assert counted(other.node, "connections") == 1
+
+
+@gossip.sim.test
+async def test_only_the_crash_of_a_member_that_has_sent_something_is_a_gap(world):
+    (_, quiet, leaving, talking), (log, *_) = await pool(world, "a", "b", "c", "d")
+    leaving.node.topic("news").publish(b"bye")
+    await world.stop(leaving)
+    world.kill(quiet)
+    talking.node.topic("news").publish(b"hello")
+    await asyncio.sleep(30)
+    assert (log.heard, log.gaps) == ([b"bye", b"hello"], 0)
+    world.crash(talking)
+    await world.until(lambda: log.gaps, within=30)
+
+
+@gossip.sim.test
+async def test_members_without_topics_are_neither_called_nor_waited_for(world):
+    await world.run(idle, "z", {})
+    begun = world.now
+    async with gossip.Node("a", topics=True) as node, node.topic("news"):
+        assert world.now - begun < 0.1
+        assert len(node.alive()) == 2
+        assert counted(node, "connections") == 0
+
+
+@gossip.sim.test
+async def test_beyond_the_limit_both_logs_name_it_once_and_listeners_are_told(
+    world, monkeypatch, caplog
+):
+    monkeypatch.setattr(bounds, "CONNECTIONS_MAX", 1)
+    (a, b, _), logs = await pool(world, "a", "b", "c")
+    await asyncio.sleep(100)
+    lines = [each.getMessage() for each in caplog.records if each.levelno == logging.WARNING]
+    assert sorted(line[0] for line in lines if "limit of 1 connections" in line) == ["a", "b", "c"]
+    assert all(log.gaps for log in logs)
+    await world.stop(b)
+    await asyncio.sleep(bounds.REDIAL_FULL_SECONDS + 1)
+    a.node.topic("news").publish(b"room again")
+    await world.until(lambda: logs[2].heard, within=1)
+
+
+@gossip.sim.test
+async def test_a_connection_does_not_outlive_the_key_that_opened_it(world):
+    (a, b), (_, log) = await pool(world, "a", "b", key=KEY)
+    new = bytes(32)
+    a.node.topic("news").publish(b"old")
+    for change, key in (("add", new), ("use", new), ("remove", KEY)):
+        await asyncio.sleep(2)
+        assert not log.gaps
+        for host in (a, b):
+            getattr(host.node.keyring, change)(key)
+    await world.until(lambda: log.gaps, within=3)
+    a.node.topic("news").publish(b"new")
+    await world.until(lambda: log.heard == [b"old", b"new"], within=1)
+
+
+@gossip.sim.test
+async def test_an_async_on_gap_runs_one_at_a_time_and_survives_its_errors(world, caplog):
+    calls = []
+
+    async def reload():
+        calls.append(world.now)
+        await asyncio.sleep(10)
+        raise KeyError("no database")
+
+    async with gossip.Node("a", topics=True) as node, node.topic("news", on_gap=reload) as news:
+        for _ in range(20):
+            news.publish(bytes(MIB))
+            await asyncio.sleep(0.1)
+        await asyncio.sleep(60)
+    assert len(calls) == 2
+    assert calls[1] - calls[0] == pytest.approx(10)
+    assert caplog.text.count("KeyError: 'no database'") == 2

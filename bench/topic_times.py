@@ -12,6 +12,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
+import logging
 import socket
 import struct
 import subprocess
@@ -162,6 +163,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--listen", nargs=2, help=argparse.SUPPRESS)
     given = parser.parse_args()
+    logging.getLogger("gossip").setLevel(logging.ERROR)  # the listeners end without leaving
     if given.listen:
         with suppress(KeyboardInterrupt):
             asyncio.run(listen(given.listen[0], json.loads(given.listen[1])))

@@ -311,6 +311,9 @@ class Swim:
     def stream_ended(self, stream: int, now: int) -> None:
         """The peer has closed its side."""
 
+    def stream_given_away(self, stream: int, now: int) -> None:
+        """An inbound connection was not for the core: its stream ends without an error."""
+
     def stream_failed(self, stream: int, text: str, now: int, refused: bool = False) -> None:
         """The connection could not be made, or broke; `text` becomes the error of the request.
         refused: the other host refused it, because no process listens there."""

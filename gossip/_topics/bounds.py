@@ -42,3 +42,6 @@ LOOK_SECONDS: Final = 1.0
 REDIAL_SECONDS: Final = 5.0
 REDIAL_FULL_SECONDS: Final = 30.0
 """The longest pause between two calls to a member, and the pause if one side had no room."""
+
+UNREACHED_SECONDS: Final = 30.0
+"""How long calls to a member that is up may fail until the log says so."""

@@ -8,12 +8,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 import random
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossip._topics import bounds
 from gossip._topics.exchange import Exchange
@@ -28,12 +29,19 @@ from gossip.events import (
     MemberSilent,
     MemberUpdated,
 )
-from gossip.members import Member, Status, encode_name
+from gossip.members import Address, Member, Status, encode_name
 
 if TYPE_CHECKING:
     from gossip._io.drivers.driver import Driver
 
 FIRST_PAUSE = 0.02
+
+
+class _View(NamedTuple):
+    """What the pool says of the two ends of a link."""
+
+    run: int
+    addresses: tuple[Address | None, Address]
 
 
 class Peers:
@@ -50,7 +58,7 @@ class Peers:
         self._calls: set[str] = set()
         self._pausing: dict[str, asyncio.Event] = {}
         self._callers: dict[Link, bool] = {}  # not accepted yet; True once they have greeted
-        self._runs: dict[Link, int] = {}  # what the pool said of each member when its link began
+        self._begun: dict[Link, _View] = {}
         self._broken: set[str] = set()  # their last messages may be lost, and nobody was told yet
         self._refused: set[str] = set()  # one side had no room
         self._told_limit = False
@@ -158,12 +166,17 @@ class Peers:
 
     def _is_gone(self, name: str, link: Link) -> bool:
         """News about an old process can arrive after its successor has connected."""
-        member, run = self._driver.layer.member(name), self._run_of(name)
+        member, begun, now = self._driver.layer.member(name), self._begun[link], self._view(name)
         if member is None:
             return True
-        if run in (0, link.hello.run):
-            return member.status == Status.FAILED
-        return run != self._runs[link]
+        if now.run not in (0, link.hello.run):
+            return now.run != begun.run
+        moved = now.run == begun.run and now.addresses != begun.addresses
+        return moved or member.status == Status.FAILED
+
+    def _view(self, name: str) -> _View:
+        member = self._driver.layer.member(name)
+        return _View(self._run_of(name), (member.address if member else None, self._driver.address))
 
     # Calling.
 
@@ -174,11 +187,17 @@ class Peers:
 
     async def _call_while_up(self, name: str) -> None:
         pause, loop = FIRST_PAUSE, self._driver.loop
+        warn_at = loop.time() + bounds.UNREACHED_SECONDS
         while (member := self._peer(name)) is not None:
             begun = loop.time()
             link = await self._call(member)
             if link.ready and loop.time() - begun > bounds.LOOK_SECONDS:
                 pause = FIRST_PAUSE
+            if link.ready or name in self._refused:
+                warn_at = loop.time() + bounds.UNREACHED_SECONDS
+            elif loop.time() > warn_at:
+                warn_at = math.inf
+                self._warn("no topics with %s: it takes no connection at %s", name, member.address)
             longest = bounds.REDIAL_FULL_SECONDS if name in self._refused else pause
             await self._pause(name, longest * random.uniform(0.5, 1))
             pause = min(2 * pause, bounds.REDIAL_SECONDS)
@@ -279,7 +298,7 @@ class Peers:
         if name in self._links:
             self._lines.drop(self._links[name])
         self._refused.discard(name)
-        self._runs[link] = self._run_of(name)
+        self._begun[link] = self._view(name)
         self.exchange.add(link, partial(self._ready, link))
 
     def _refuse(self, link: Link, full: str) -> None:
@@ -304,7 +323,7 @@ class Peers:
     def _ended(self, link: Link) -> None:
         self._callers.pop(link, None)
         if link.owner is not None:
-            del self._runs[link]
+            del self._begun[link]
             self.exchange.remove(link)
             if link.unfinished:
                 self._broken.add(link.hello.sender)

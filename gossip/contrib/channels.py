@@ -13,6 +13,7 @@ import atexit
 import logging
 import os
 import threading
+import time
 import uuid
 from collections import defaultdict
 from collections.abc import Callable, Coroutine
@@ -57,7 +58,8 @@ class GossipChannelLayer(BaseChannelLayer):  # type: ignore[misc]  # Channels ha
         super().__init__(capacity=capacity)
         self.channel_capacity = self.compile_capacities(channel_capacity or {})
         self._prefix = prefix
-        self._config = gossip.NodeConfig(**settings | {"topics": True, "handle_signals": False})
+        settings.update(topics=True, handle_signals=False)  # signals are the server's
+        self._config = gossip.NodeConfig(**settings)
         self._lock = threading.Lock()
         self._running: _Post | None = None
 
@@ -138,6 +140,7 @@ class _Post:
         self._readers: dict[str, tuple[asyncio.Task[None], asyncio.Event]] = {}
         self._ending = asyncio.Event()
         self._over = False
+        self._quiet_until = 0.0
         self._started: Future[asyncio.AbstractEventLoop] = Future()
         self._started.set_running_or_notify_cancel()  # so no caller can cancel it for the others
         self._thread = threading.Thread(target=self._main, name="gossip channels", daemon=True)
@@ -261,13 +264,19 @@ class _Post:
             self._readers.pop(address)[0].cancel()
 
     async def _read(self, address: str, listens: asyncio.Event) -> None:
-        async with self._node.topic(self._prefix + address) as topic:
+        async with self._node.topic(self._prefix + address, on_gap=self._tell_gap) as topic:
             listens.set()
             async for data, _sender in topic:
                 name, _, message = data.partition(b" ")
                 receiver = name.decode()
                 for channel in self._groups.get(receiver, ()) if address[0] == "+" else [receiver]:
                     self._put(channel, message)
+
+    def _tell_gap(self) -> None:
+        """A broken connection is a gap in every group, but one line is enough."""
+        if time.monotonic() >= self._quiet_until:
+            self._quiet_until = time.monotonic() + 10
+            _log.warning("messages of other processes to the channels of this one may be lost")
 
     def _put(self, channel: str, message: bytes) -> None:
         inbox = self._inboxes.get(channel)

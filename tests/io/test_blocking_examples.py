@@ -172,6 +172,13 @@ def test_the_service_of_the_page_tells_each_worker_of_fastapi(pool: Pool, tmp_pa
         assert pool.left(2) == names
 
 
+def test_the_program_of_the_page_hears_its_own_topic(pool: Pool) -> None:
+    program = re.findall(r"^```python\n(.*?)^```$", PAGE, re.M | re.S)[1]
+    with pool.program("-c", program) as child:
+        assert child.communicate(timeout=PATIENCE)[0].splitlines()[-1] == "b'hello'"
+        assert child.returncode == 0
+
+
 def test_each_worker_of_uwsgi_is_a_member(pool: Pool) -> None:
     options = ("--master", "--lazy-apps", "--enable-threads", "--die-on-term", "--workers", "2")
     server = ("--http-socket", "127.0.0.1:0", *options, "--module", "django_pool")

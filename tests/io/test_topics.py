@@ -50,7 +50,7 @@ async def answer_to(node, data, context=None):
         writer.transport.abort()
 
 
-@pytest.mark.parametrize("key", [None, KEY])
+@pytest.mark.parametrize("key", [None, KEY], ids=["plain", "tls"])
 async def test_a_burst_with_drain_loses_nothing_and_the_port_still_serves_the_pool(key):
     sent = [os.urandom(size) for size in (0, 100, 70_000, 3 << 20) * 4 + (bounds.MESSAGE_BYTES,)]
     async with pair(key=key) as (a, b), b.topic("news") as news:

@@ -1,4 +1,4 @@
-"""docs/limits.md names every bound of the drivers and of Serf's layer."""
+"""docs/limits.md names every bound of the drivers, of Serf's layer and of topics."""
 
 from __future__ import annotations
 
@@ -10,12 +10,14 @@ import pytest
 
 from gossip._io import bounds
 from gossip._serf import bounds as serf_bounds
+from gossip._topics import bounds as topic_bounds
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs/limits.md").read_text()
 
 
 @pytest.mark.parametrize(
-    ("title", "module"), [("The drivers", bounds), ("Serf's layer", serf_bounds)]
+    ("title", "module"),
+    [("The drivers", bounds), ("Serf's layer", serf_bounds), ("Topics", topic_bounds)],
 )
 def test_every_bound_of_a_module_is_explained(title: str, module: ModuleType) -> None:
     section = PAGE.split(f"## {title}\n")[1].split("\n## ")[0]

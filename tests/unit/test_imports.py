@@ -44,7 +44,7 @@ def test_the_import_alone_loads_the_core_and_nothing_else() -> None:
 def test_a_node_needs_nothing_of_what_is_built_on_the_library() -> None:
     modules = loaded("import gossip; gossip.Node")
     rooms = {name.split(".")[1] for name in modules if name.startswith("gossip.")}
-    assert not rooms & {*BELOW_THE_LIBRARY, "blocking", "sim"}
+    assert not rooms & {*BELOW_THE_LIBRARY, "blocking", "sim", "_topics", "_tls"}
     assert "memberlist" in rooms
 
 

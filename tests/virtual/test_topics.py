@@ -51,7 +51,7 @@ def counted(node, name):
     return node.stats().serf[f"topic_{name}"]
 
 
-@pytest.mark.parametrize("key", [None, KEY])
+@pytest.mark.parametrize("key", [None, KEY], ids=["plain", "tls"])
 @gossip.sim.test(seeds=3)
 async def test_messages_of_any_size_come_in_order_through_a_bad_network(world, key):
     _, logs = await pool(world, "a", "c", key=key)
@@ -239,3 +239,21 @@ async def test_an_async_on_gap_runs_one_at_a_time_and_survives_its_errors(world,
     assert len(calls) == 2
     assert calls[1] - calls[0] == pytest.approx(10)
     assert caplog.text.count("KeyError: 'no database'") == 2
+
+
+@gossip.sim.test
+async def test_the_log_says_once_that_a_member_takes_no_connection(world, caplog):
+    (host,), _ = await pool(world, "b")
+    host.node._driver._port.server.close()
+    async with gossip.Node("a", topics=True):
+        await asyncio.sleep(10 * bounds.UNREACHED_SECONDS)
+    assert caplog.text.count("a: no topics with b: it takes no connection") == 1
+
+
+@gossip.sim.test
+async def test_a_node_whose_address_has_changed_connects_again(world):
+    (a, b), (_, log) = await pool(world, "a", "b")
+    a.node.topic("news").publish(b"before")
+    b.node._driver.address = gossip.Address("10.9.9.9", 7946)
+    await world.until(lambda: log.gaps, within=3)
+    assert a.node.topic("news").publish(b"after") == 2

@@ -29,6 +29,7 @@ class StreamCore(Protocol):
     def stream_opened(self, stream: int, now: int) -> None: ...
     def stream_received(self, stream: int, data: bytes, now: int) -> None: ...
     def stream_ended(self, stream: int, now: int) -> None: ...
+    def stream_given_away(self, stream: int, now: int) -> None: ...
     def stream_failed(self, stream: int, text: str, now: int, refused: bool = False) -> None: ...
     def short(self, now: int) -> None: ...
 
@@ -85,12 +86,12 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         first, self._unread = self._unread, False
-        guest = self._streams.guest
         if self._ending:
             return
-        if first and guest is not None and self._transport and data.startswith(guest.mark):
+        guest = self._streams.guest_for(data) if first else None
+        if guest is not None and self._transport is not None:
             transport, self._transport = self._transport, None
-            self._streams.lost(self, None)  # for the core it ends without a byte
+            self._streams.given_away(self)
             guest.welcome(transport, bytes(data[1:]))
         else:
             self._streams.received(self, bytes(data))
@@ -323,6 +324,18 @@ class Streams:
     def received(self, connection: Connection, data: bytes) -> None:
         if connection.stream is not None and not self._closed:
             self._core.stream_received(connection.stream, data, time.monotonic_ns())
+            self._pump()
+
+    def guest_for(self, first: bytes) -> Guest | None:
+        """The guest, if a connection that begins with these bytes is for it."""
+        guest = self.guest
+        return guest if guest and not self._closed and first.startswith(guest.mark) else None
+
+    def given_away(self, connection: Connection) -> None:
+        """The guest has the socket now, so it no longer counts as one of the core's streams."""
+        self._connections.discard(connection)
+        if connection.stream is not None and self._by_stream.pop(connection.stream, None):
+            self._core.stream_given_away(connection.stream, time.monotonic_ns())
             self._pump()
 
     def ended(self, connection: Connection) -> None:

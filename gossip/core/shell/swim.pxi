@@ -306,6 +306,13 @@ cdef class Swim:
         session_ended(self._at(now), stream)
         self._let_go()
 
+    def stream_given_away(self, uint32_t stream, int64_t now):
+        cdef swim_t* s = self._at(now)
+        cdef session_t* session = session_find(s, stream)
+        if session != NULL:
+            session_end(s, session, NULL, 0)
+        self._let_go()
+
     def stream_failed(self, uint32_t stream, str text, int64_t now, bint refused=False):
         cdef bytes reason = text.encode("utf-8", "replace")
         cdef slice_t said = view_of(reason)

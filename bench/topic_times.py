@@ -64,6 +64,7 @@ class Redis:
 
 def node_of(kind: str, name: str, seeds: list[str]) -> gossip.Node:
     settings: dict[str, Any] = {"bind": "127.0.0.1:0", "leave_propagate_delay": 0.0}
+    settings["silence_timeout"] = 0  # a burst may keep a process busy
     return gossip.Node(name, seeds=seeds, key=KEYS[kind], topics=True, **settings)
 
 
@@ -83,6 +84,8 @@ async def listen(name: str, places: dict[str, Any]) -> None:
     async with AsyncExitStack() as stack, asyncio.TaskGroup() as tasks:
         for kind in KEYS:
             node = await stack.enter_async_context(node_of(kind, name, [places[kind]]))
+            while node.topic("ready").publish(b"") == 0:  # on a busy machine the start gives up
+                await asyncio.sleep(0.1)
             tasks.create_task(report(await stack.enter_async_context(node.topic("bench")), 0))
         if "Redis" in places:
             channel = Redis(places["Redis"]).client.pubsub()
@@ -124,6 +127,7 @@ async def measure(redis_port: int | None, rounds: int) -> dict[str, dict[str, fl
     async with AsyncExitStack() as stack:
         for kind in KEYS:
             node = await stack.enter_async_context(node_of(kind, "publisher", []))
+            await stack.enter_async_context(node.topic("ready"))
             clients[kind], places[kind] = Topics(node.topic("bench")), str(node.address)
         if redis_port is not None:
             clients["Redis"], places["Redis"] = (redis := Redis(redis_port)), redis_port

@@ -44,6 +44,10 @@ class Topic:
     A message arrives at most once, and in the order in which its sender published to this topic.
     Nothing is kept for members that listen later. You can publish without listening.
 
+    The block begins when the other members know that you listen, so you get all that they publish
+    later. It waits at most 2 s for them; `on_gap` makes up for a member that answers later. It
+    raises NoRoomError if the node listens to 100,000 topics already.
+
     While you do not read, 8 MiB of messages wait. Then the oldest are dropped, and `on_gap` is
     called. The iteration ends with the block, or when the node is closed. Only one task may read.
 
@@ -99,14 +103,6 @@ class Topic:
             await within(timeout, exchange.drain(self._key), "the drain")
 
     async def __aenter__(self) -> Self:
-        """Listens. Returns when the other members know it, so you get all that they publish later.
-
-        A member that does not answer within 2 s is not waited for; `on_gap` makes up for that.
-
-        Raises:
-            NoRoomError: the node listens to 100,000 topics already.
-            StateError: this object listens already.
-        """
         exchange = self._exchange()
         exchange.driver.check_loop()
         if self._listening:

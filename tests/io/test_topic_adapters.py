@@ -14,6 +14,8 @@ from gossip._topics import bounds
 from .nodes import SECONDS_MAX, SERF, blocking_node, serf_node
 from .processes import need
 
+SETTINGS = SERF | {"silence_timeout": 0}  # a busy machine makes no member silent
+
 
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch):
@@ -24,7 +26,7 @@ def layer(name, **settings):
     need("channels")
     from gossip.contrib.channels import GossipChannelLayer
 
-    return GossipChannelLayer(name=name, **SERF | settings)
+    return GossipChannelLayer(name=name, **SETTINGS | settings)
 
 
 @contextlib.asynccontextmanager
@@ -94,13 +96,15 @@ def test_a_script_emits_to_a_server_on_threads():
     from gossip.contrib.socketio import GossipManager
 
     packets = queue.Queue()
-    with blocking_node("server", topics=True) as node:
+    with blocking_node("server", topics=True, **SETTINGS) as node:
         manager = GossipManager(node=node)
         server = socketio.Server(client_manager=manager, async_mode="threading")
         server.eio.send_packet = lambda client, packet: packets.put((client, packet.data))
         manager.initialize()
         manager.connect("client", "/")
-        script = GossipManager(write_only=True, name="script", seeds=[str(node.address)], **SERF)
+        script = GossipManager(
+            write_only=True, name="script", seeds=[str(node.address)], **SETTINGS
+        )
         with contextlib.closing(script), contextlib.closing(manager):
             script.emit("said", "hello")
             assert packets.get(timeout=SECONDS_MAX) == ("client", '2["said","hello"]')

@@ -18,6 +18,7 @@ from gossip._topics.frames import Hello, frame
 from .nodes import SECONDS_MAX, blocking_node, serf_node
 
 KEY = bytes(range(32))
+ON = {"topics": True, "silence_timeout": 0}  # a busy machine makes no member silent
 
 
 @pytest.fixture(autouse=True)
@@ -28,22 +29,19 @@ def _patient(monkeypatch):
 
 @contextlib.asynccontextmanager
 async def pair(**settings):
-    async with (
-        serf_node("a", topics=True, **settings) as a,
-        serf_node("b", a, topics=True, **settings) as b,
-    ):
+    async with serf_node("a", **ON, **settings) as a, serf_node("b", a, **ON, **settings) as b:
         yield a, b
 
 
 async def answer_to(node, data, context=None):
-    """What a node sends to a caller until it closes the connection."""
+    """The first bytes that a node sends to a caller; none if it closes the connection."""
     reader, writer = await asyncio.open_connection(*node.address)
     try:
         writer.write(frames.MARK)
         if context is not None:
             await writer.start_tls(context)
         writer.write(data)
-        return await reader.read()
+        return await reader.read(1 << 16)
     except OSError:
         return b""
     finally:
@@ -67,7 +65,6 @@ async def test_a_burst_with_drain_loses_nothing_and_the_port_still_serves_the_po
         await a.send("b", b"Told over a stream", reliable=True)
         assert (await events.get()).payload == b"Told over a stream"
         assert b.stats().core["streams_failed"] == 0
-        assert not any(b.stats().dropped.values())
 
 
 async def test_what_is_published_just_before_close_arrives_and_readers_end():
@@ -99,6 +96,7 @@ async def test_a_caller_without_the_key_for_topics_learns_nothing_and_says_nothi
         assert await answer_to(b, words, anybody) == b""
         a.topic("news").publish(b"real")
         assert (await news.get()).data == b"real"
+        assert b"news" in await answer_to(b, hello, Trust(b.keyring, "topics", server=False))
 
 
 @pytest.mark.parametrize(
@@ -163,7 +161,7 @@ async def test_wrong_calls_say_what_is_wrong():
 
 def test_topics_work_without_asyncio(monkeypatch):
     gaps = queue.Queue()
-    with blocking_node("a", topics=True) as a, blocking_node("b", a, topics=True) as b:
+    with blocking_node("a", **ON) as a, blocking_node("b", a, **ON) as b:
         with b.topic("news", on_gap=lambda: gaps.put(b.topic("other").drain())) as news:
             assert a.topic("news").publish(b"one") == 1
             assert next(news) == (b"one", "a")

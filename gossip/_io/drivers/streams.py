@@ -334,7 +334,8 @@ class Streams:
     def given_away(self, connection: Connection) -> None:
         """The guest has the socket now, so it no longer counts as one of the core's streams."""
         self._connections.discard(connection)
-        if connection.stream is not None and self._by_stream.pop(connection.stream, None):
+        if connection.stream in self._by_stream:
+            del self._by_stream[connection.stream]
             self._core.stream_given_away(connection.stream, time.monotonic_ns())
             self._pump()
 

@@ -311,6 +311,9 @@ class Swim:
     def stream_ended(self, stream: int, now: int) -> None:
         """The peer has closed its side."""
 
+    def stream_given_away(self, stream: int, now: int) -> None:
+        """An inbound connection was not for the core: its stream ends without an error."""
+
     def stream_failed(self, stream: int, text: str, now: int, refused: bool = False) -> None:
         """The connection could not be made, or broke; `text` becomes the error of the request.
         refused: the other host refused it, because no process listens there."""
@@ -399,6 +402,9 @@ class Swim:
 
     def tells_run(self, name: bytes) -> bool:
         """Whether the member says which process it is, as releases from 0.2 on do."""
+
+    def run_of(self, name: bytes) -> int:
+        """The number of a member's process; 0 if it is not known."""
 
     def can(self, name: bytes, ability: str) -> bool:
         """Whether a member has said that it has this ability of core/members/abilities.pxi."""

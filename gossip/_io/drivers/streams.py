@@ -29,8 +29,21 @@ class StreamCore(Protocol):
     def stream_opened(self, stream: int, now: int) -> None: ...
     def stream_received(self, stream: int, data: bytes, now: int) -> None: ...
     def stream_ended(self, stream: int, now: int) -> None: ...
+    def stream_given_away(self, stream: int, now: int) -> None: ...
     def stream_failed(self, stream: int, text: str, now: int, refused: bool = False) -> None: ...
     def short(self, now: int) -> None: ...
+
+
+class Guest(Protocol):
+    """Shares the gossip port: it gets the connections whose first byte is its `mark`."""
+
+    mark: bytes
+
+    def welcome(self, transport: asyncio.Transport, received: bytes) -> None:
+        """Takes a connection over. `received` is what came behind the mark."""
+
+    def forked(self) -> None: ...
+    async def close(self) -> None: ...
 
 
 class Connection(asyncio.Protocol):
@@ -43,7 +56,7 @@ class Connection(asyncio.Protocol):
     def __init__(self, streams: Streams, stream: int | None) -> None:
         self.stream = stream
         self._streams = streams
-        self._inbound = stream is None
+        self._inbound = self._unread = stream is None
         self._transport: asyncio.Transport | None = None
         self._unsent: deque[memoryview] = deque()
         self._unsent_bytes = 0
@@ -72,7 +85,15 @@ class Connection(asyncio.Protocol):
         self._streams.made(self, name("peername"), name("sockname"))
 
     def data_received(self, data: bytes) -> None:
-        if not self._ending:
+        first, self._unread = self._unread, False
+        if self._ending:
+            return
+        guest = self._streams.guest_for(data) if first else None
+        if guest is not None and self._transport is not None:
+            transport, self._transport = self._transport, None
+            self._streams.given_away(self)
+            guest.welcome(transport, bytes(data[1:]))
+        else:
             self._streams.received(self, bytes(data))
 
     def eof_received(self) -> bool:
@@ -182,6 +203,7 @@ class Streams:
 
     Attributes:
         cut_off: how many streams ended before their peers had read everything.
+        guest: who shares the port.
     """
 
     def __init__(
@@ -195,6 +217,7 @@ class Streams:
     ) -> None:
         self.tcp_timeout = tcp_timeout
         self.cut_off = 0
+        self.guest: Guest | None = None
         self.loop = loop
         self._core = core
         self._pump = pump
@@ -301,6 +324,19 @@ class Streams:
     def received(self, connection: Connection, data: bytes) -> None:
         if connection.stream is not None and not self._closed:
             self._core.stream_received(connection.stream, data, time.monotonic_ns())
+            self._pump()
+
+    def guest_for(self, first: bytes) -> Guest | None:
+        """The guest, if a connection that begins with these bytes is for it."""
+        guest = self.guest
+        return guest if guest and not self._closed and first.startswith(guest.mark) else None
+
+    def given_away(self, connection: Connection) -> None:
+        """The guest has the socket now, so it no longer counts as one of the core's streams."""
+        self._connections.discard(connection)
+        if connection.stream in self._by_stream:
+            del self._by_stream[connection.stream]
+            self._core.stream_given_away(connection.stream, time.monotonic_ns())
             self._pump()
 
     def ended(self, connection: Connection) -> None:

@@ -306,6 +306,13 @@ cdef class Swim:
         session_ended(self._at(now), stream)
         self._let_go()
 
+    def stream_given_away(self, uint32_t stream, int64_t now):
+        cdef swim_t* s = self._at(now)
+        cdef session_t* session = session_find(s, stream)
+        if session != NULL:
+            session_end(s, session, NULL, 0)
+        self._let_go()
+
     def stream_failed(self, uint32_t stream, str text, int64_t now, bint refused=False):
         cdef bytes reason = text.encode("utf-8", "replace")
         cdef slice_t said = view_of(reason)
@@ -549,6 +556,14 @@ cdef class Swim:
         cdef bint told = index != NONE and row_at(s, index).run != 0
         self._let_go()
         return bool(told)
+
+    def run_of(self, bytes name):
+        cdef slice_t name_ = view_of(name)
+        cdef swim_t* s = self._hold()
+        cdef uint32_t index = find_row(s, name_)
+        cdef uint32_t run = 0 if index == NONE else row_at(s, index).run
+        self._let_go()
+        return run
 
     def can(self, bytes name, str ability):
         cdef slice_t name_ = view_of(name)

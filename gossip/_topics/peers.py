@@ -61,6 +61,7 @@ class Peers:
         self._begun: dict[Link, _View] = {}
         self._broken: set[str] = set()  # their last messages may be lost, and nobody was told yet
         self._refused: set[str] = set()  # one side had no room
+        self._unlinked: dict[str, bool] = {}  # at the last look; True once they were told
         self._told_limit = False
         self._changed = asyncio.Event()
         self._events = driver.hub.subscribe(
@@ -154,10 +155,24 @@ class Peers:
                 self._keep_calling(member.name)
             self._accept_callers()
             self._refused = set(filter(self._peer, self._refused))
+            self._introduce()
             if gone := {name for name in self._broken if self._peer(name) is None}:
                 self._broken -= gone
                 self.exchange.gap_everywhere()
             await asyncio.sleep(bounds.LOOK_SECONDS)
+
+    def _introduce(self) -> None:
+        """A member that joined through a Go member or an older release does not know who has
+        topics. So one that stays without a link gets the state of the pool: once, and one a look.
+        """
+        driver, before = self._driver, self._unlinked
+        names = {member.name for member in driver.layer.members()} - {*self._links, *self._refused}
+        peers = {name: member for name in sorted(names) if (member := self._peer(name))}
+        self._unlinked = {name: before.get(name, False) for name in peers}
+        if due := [name for name in peers if name in before and not before[name]]:
+            name = random.choice(due)
+            self._unlinked[name] = True
+            driver.push_pull(peers[name].address)
 
     def _drop_if_gone(self, name: str) -> None:
         link = self._links.get(name)

@@ -6,16 +6,18 @@ import asyncio
 import contextlib
 import os
 import queue
+import socket
 import ssl
 
 import pytest
 
 import gossip
+from gossip._core import encode_message
 from gossip._tls.trust import Trust
 from gossip._topics import bounds, frames
 from gossip._topics.frames import Hello, frame
 
-from .nodes import SECONDS_MAX, blocking_node, serf_node
+from .nodes import SECONDS_MAX, blocking_node, serf_node, stranger
 
 KEY = bytes(range(32))
 ON = {"topics": True, "silence_timeout": 0}  # a busy machine makes no member silent
@@ -172,3 +174,20 @@ def test_topics_work_without_asyncio(monkeypatch):
             b.topic("news").publish(b"new")
             gaps.get(timeout=SECONDS_MAX)  # so `on_gap` may wait for the node
         assert [message.data for message in news] == [b"new"]
+
+
+async def test_a_member_that_was_not_told_who_has_topics_is_told(monkeypatch):
+    """As after a join through a Go member, which passes no abilities on."""
+    monkeypatch.setattr(bounds, "LOOK_SECONDS", 0.05)
+    mute = ON | {"gossip_nodes": 0, "probe_interval": 1000.0, "push_pull_interval": 0}
+    async with serf_node("a", **mute) as new, serf_node("b", **mute) as elder:
+        gap = asyncio.Event()
+        elder.topic("news").publish(b"so its connection is told as a gap")
+        async with new.topic("news", on_gap=gap.set):
+            with stranger() as gossiper:
+                for node, to, more in ((elder, new, {}), (new, elder, {"Can": 0x7F})):
+                    claim = {"Incarnation": 1, "Node": node.name, "Port": node.address.port}
+                    claim |= {"Addr": socket.inet_aton(node.address.host), "Meta": b""}
+                    claim |= {"Vsn": bytes(node.member(node.name).versions)} | more
+                    gossiper.sendto(encode_message("alive", claim), tuple(to.address))
+            await asyncio.wait_for(gap.wait(), SECONDS_MAX)

@@ -316,6 +316,11 @@ class Driver:
         self.pump()
         return future
 
+    def push_pull(self, address: Address) -> None:
+        """Begins to exchange the state of the pool with a member. Nobody is told if it fails."""
+        if not self.leaving:
+            self.ask(lambda now: self.core.join(packed(address), address.port, b"", now))
+
     def question(self, name: bytes, payload: bytes, wait: float) -> asyncio.Future[bytes]:
         """Asks a member over a stream, and waits at most `wait` seconds for the answer."""
         core, now, wait_ns = self.core, time.monotonic_ns(), round(wait * 1e9)

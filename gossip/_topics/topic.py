@@ -189,6 +189,7 @@ class Topic:
                     await result
             except Exception:
                 _log.exception("on_gap of the topic %r raised an error", self.name)
+            await asyncio.sleep(0)  # what `on_gap` publishes can be the next gap: let readers read
         self._telling, self._gap_due = None, False
 
     def _end(self) -> None:

@@ -257,3 +257,23 @@ async def test_a_node_whose_address_has_changed_connects_again(world):
     b.node._driver.address = gossip.Address("10.9.9.9", 7946)
     await world.until(lambda: log.gaps, within=3)
     assert a.node.topic("news").publish(b"after") == 2
+
+
+@gossip.sim.test
+async def test_an_on_gap_that_causes_a_gap_does_not_hold_the_loop(world, monkeypatch):
+    monkeypatch.setattr(bounds, "READER_BYTES", 1000)
+    log = Log()
+
+    def ask_again():
+        log.gap()
+        if log.gaps < 100:  # or a failure would never end
+            news.publish(b"again")
+
+    async with gossip.Node("a", topics=True) as node, node.topic("news", on_gap=ask_again) as news:
+        for _ in range(20):
+            news.publish(b"first")
+        await asyncio.sleep(0)
+        for _ in range(5):
+            await news.get()
+        await asyncio.sleep(1)
+    assert 0 < log.gaps < 5

@@ -187,6 +187,10 @@ class Topic:
             try:
                 if self._on_gap is not None and inspect.isawaitable(result := self._on_gap()):
                     await result
+            except asyncio.CancelledError:
+                task = asyncio.current_task()
+                if task is None or task.cancelling():  # else only what `on_gap` awaited has ended
+                    raise
             except Exception:
                 _log.exception("on_gap of the topic %r raised an error", self.name)
             await asyncio.sleep(0)  # what `on_gap` publishes can be the next gap: let readers read

@@ -277,3 +277,21 @@ async def test_an_on_gap_that_causes_a_gap_does_not_hold_the_loop(world, monkeyp
             await news.get()
         await asyncio.sleep(1)
     assert 0 < log.gaps < 5
+
+
+@gossip.sim.test
+async def test_on_gap_is_called_again_after_what_it_awaited_was_cancelled(world, monkeypatch):
+    monkeypatch.setattr(bounds, "READER_BYTES", 0)
+    loads = []
+
+    def reload():
+        loads.append(asyncio.create_task(asyncio.sleep(60)))
+        return loads[-1]
+
+    async with gossip.Node("a", topics=True) as node, node.topic("news", on_gap=reload) as news:
+        news.publish(b"old")
+        for count in (1, 2):
+            news.publish(b"new")
+            await asyncio.sleep(1)
+            assert len(loads) == count
+            loads[-1].cancel()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 import os
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import PurePath
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from gossip._io.drivers.neighbour import Neighbour
     from gossip._io.handles.state import State
     from gossip._topics.exchange import Exchange
+    from gossip._topics.peers import Peers
     from gossip._topics.topic import Topic
 
 
@@ -109,7 +111,7 @@ class Node(Memberlist):
         super()._setup(config, parts)
         self._serf = SerfLayer(self.name, self.config, int.from_bytes(os.urandom(8), "little"))
         self._keys = PoolKeys(self._ask_keys)
-        self._topics: Exchange | None = None
+        self._topics: Peers | None = None
 
     def _layer(self) -> SerfLayer:
         return self._serf
@@ -125,8 +127,7 @@ class Node(Memberlist):
             return await super()._enter_pool(joiner, driver, neighbour)
         from gossip._topics.peers import Peers  # only who wants it pays for it
 
-        peers = Peers(driver, self.config.label, self._serf.topic_counts)
-        self._topics = peers.exchange
+        peers = self._topics = Peers(driver, self.config.label, self._serf.topic_counts)
         await super()._enter_pool(joiner, driver, neighbour)
         await peers.met_all()
 
@@ -144,7 +145,11 @@ class Node(Memberlist):
             StateError: the node has left its pool.
         """
         driver = self._running_here(timeout)
-        return await self._join(self._make_joiner(driver, replay), seeds, timeout)
+        begun = driver.loop.time()
+        report = await self._join(self._make_joiner(driver, replay), seeds, timeout)
+        if self._topics is not None:
+            await self._topics.met_all(math.inf if timeout is None else begun + timeout)
+        return report
 
     async def close(self) -> None:
         """Stops at once, without leaving: the other members will mark this node as failed.
@@ -282,7 +287,7 @@ class Node(Memberlist):
     def _exchange(self) -> Exchange:
         if self._topics is None:
             raise StateError(self._unstarted)
-        return self._topics
+        return self._topics.exchange
 
     def query(
         self,

@@ -71,10 +71,14 @@ class Peers:
         self._start(self._look_often())
         driver.share_port(self)
 
-    async def met_all(self) -> None:
-        """Waits until each member that has topics is linked, so that it gets the first message."""
+    async def met_all(self, latest: float = math.inf) -> None:
+        """Waits until each member that has topics is linked, so that it gets the first message.
+
+        latest: a time of the loop at which it stops waiting.
+        """
+        latest = min(latest, self._driver.loop.time() + bounds.CONFIRM_SECONDS)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(bounds.CONFIRM_SECONDS):
+            async with asyncio.timeout_at(latest):
                 for member in self._driver.layer.members():
                     while not self._driver.closed and self._awaited(member.name):
                         self._changed.clear()

@@ -191,3 +191,11 @@ async def test_a_member_that_was_not_told_who_has_topics_is_told(monkeypatch):
                     claim |= {"Vsn": bytes(node.member(node.name).versions)} | more
                     gossiper.sendto(encode_message("alive", claim), tuple(to.address))
             await asyncio.wait_for(gap.wait(), SECONDS_MAX)
+
+
+async def test_the_first_message_after_a_later_join_arrives():
+    async with serf_node("b", **ON) as b, b.topic("news") as news:
+        async with serf_node("a", **ON) as a:
+            await a.join(str(b.address))
+            assert a.topic("news").publish(b"first") == 1
+        assert (await news.get()).data == b"first"

@@ -6,6 +6,8 @@ import json
 import struct
 from typing import Final, NamedTuple
 
+from gossip.members import encode_name
+
 MARK: Final = b"T"
 """The caller's first byte. No stream of memberlist begins with it."""
 
@@ -46,4 +48,8 @@ class Hello(NamedTuple):
             raise ValueError("its greeting is incomplete") from None
         if tuple(map(type, hello)) != (str, str, str, int, bool):
             raise ValueError("a field of its greeting has the wrong type")
+        try:
+            encode_name(hello.sender)
+        except UnicodeError:
+            raise ValueError("no member can have the name in its greeting") from None
         return hello

@@ -199,3 +199,8 @@ async def test_the_first_message_after_a_later_join_arrives():
             await a.join(str(b.address))
             assert a.topic("news").publish(b"first") == 1
         assert (await news.get()).data == b"first"
+
+
+def test_a_greeting_with_a_name_that_no_member_can_have_is_refused_at_once():
+    with pytest.raises(ValueError, match="name"):
+        Hello.decode(Hello("\ud800", "b", "", 1, False).encode()[frames.HEAD.size :])

@@ -244,7 +244,7 @@ class Peers:
     def _answered(self, name: str, full: bool, link: Link, hello: Hello) -> None:
         self._check(hello)
         if hello.sender != name:
-            raise ValueError(f"{hello.sender} has its address now")
+            raise ValueError(f"{hello.sender[:128]} has its address now")
         self._accept(link, full or self._is_full(name))
 
     # Being called.
@@ -304,7 +304,7 @@ class Peers:
         if hello.label != self._label:
             raise ValueError("it has another label")
         if hello.receiver != self._driver.name:
-            raise ValueError(f"it wants to reach {hello.receiver}")
+            raise ValueError(f"it wants to reach {hello.receiver[:128]}")
 
     def _is_full(self, name: str) -> bool:
         return name not in self._links and len(self._links) >= bounds.CONNECTIONS_MAX

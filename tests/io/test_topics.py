@@ -204,3 +204,10 @@ async def test_the_first_message_after_a_later_join_arrives():
 def test_a_greeting_with_a_name_that_no_member_can_have_is_refused_at_once():
     with pytest.raises(ValueError, match="name"):
         Hello.decode(Hello("\ud800", "b", "", 1, False).encode()[frames.HEAD.size :])
+
+
+async def test_a_caller_cannot_write_a_long_line_into_the_log(caplog):
+    async with serf_node("b", topics=True) as node:
+        assert await answer_to(node, Hello("a", "c" * 60_000, "", 1, False).encode()) == b""
+    assert "wants to reach c" in caplog.text
+    assert max(map(len, caplog.messages)) < 1000

@@ -4,6 +4,7 @@
 """
 
 import asyncio
+import base64
 import json
 import os
 import signal
@@ -17,6 +18,8 @@ import pytest
 from tests.interop import upgrade_node
 from tests.interop.lab.addresses import Network
 from tests.interop.lab.child import Child, Refused
+from tests.interop.lab.serf import SerfAgent
+from tests.interop.lab.serf_pool import until
 from tests.interop.lab.timings import LAN
 
 RELEASED = Path(__file__).resolve().parents[2] / "build/peers/released"
@@ -259,6 +262,45 @@ async def test_new_nodes_find_a_silent_member_of_either_release_and_old_ones_not
         for node in pool.nodes.values():
             dropped = await node.call("dropped")
             assert not dropped.keys() & {"unknown_type", "decode"}, node.name
+
+
+async def is_heard(sender, listeners):
+    """Publishes once `sender` knows of all listeners."""
+
+    async def all_listen():
+        return await sender.call("publish", name="news", payload="?") == len(listeners) or None
+
+    await until(f"{sender.name} knows who listens", SPREAD, all_listen)
+    await sender.call("publish", name="news", payload="hello")
+    for node in listeners:
+        await node.saw("published", SPREAD, sender=sender.name, payload="hello")
+
+
+@pytest.mark.cell(SIZE, seconds=30)
+async def test_nodes_with_topics_find_each_other_and_disturb_neither_old_nodes_nor_serf():
+    """The agent does not tell n1 that n2 has topics. The first gossip of n1 reaches all three that
+    are there. The names of members without topics come last, so they would be called."""
+    async with AsyncExitStack() as stack:
+        pool = Pool(stack, SECOND)
+        key = base64.b64encode(bytes.fromhex(KEY)).decode()
+        agent = SerfAgent("serf", pool.network.host(SIZE), f"-encrypt={key}")
+        await stack.enter_async_context(agent)
+        for number, release in ((4, SECOND), (2, None), (1, None), (5, SECOND), (3, None)):
+            seed = pool.nodes["n1"].settings["bind"] if "n1" in pool.nodes else agent.address
+            node = Node(f"n{number}", pool.network.host(number), release=release, seeds=[seed])
+            node.settings |= {} if node.old else {"topics": True}
+            pool.nodes[node.name] = await stack.enter_async_context(node)
+        nodes = list(pool.nodes.values())
+        await asyncio.gather(*(node.sees({"serf", *pool.nodes}) for node in nodes))
+        new = [node for node in nodes if not node.old]
+        for sender in new:
+            await is_heard(sender, new)
+        await nobody_is_suspected(nodes, QUIET_SECONDS)
+        pool.no_healthy_member_failed()
+        pool.no_old_node_complained()
+        assert {member["status"] for member in (await agent.members()).values()} == {"alive"}
+        assert not agent.has_logged("[ERR"), agent.report()
+        assert not [line for node in new for line in node.complaints if "no topics" in line]
 
 
 @pytest.mark.cell(SIZE + 1, seconds=60)

@@ -47,6 +47,12 @@ async def report(events):
                 write(event=KINDS[type(event)], name=member.name, tags=dict(member.tags))
 
 
+async def listen(node, name):
+    async with node.topic(name) as topic:
+        async for message in topic:
+            write(event="published", sender=message.sender, payload=message.data.decode())
+
+
 async def carry_out(node, do, *, name="", payload="", reliable=False, tags=None):
     match do:
         case "event":
@@ -60,6 +66,8 @@ async def carry_out(node, do, *, name="", payload="", reliable=False, tags=None)
             await node.send(name, payload.encode(), reliable=reliable)
         case "request":  # of today's release only
             return (await node.request(name, payload.encode())).decode()
+        case "publish":  # the same
+            return node.topic(name).publish(payload.encode())
         case "ping":
             return await node.ping(name)
         case "members":
@@ -81,7 +89,9 @@ async def main():
     node = gossip.Node.from_config(gossip.NodeConfig.lan(**settings))
     events = node.events()
     await node.start()
-    reporter = asyncio.create_task(report(events))
+    readers = [asyncio.create_task(report(events))]
+    if settings.get("topics"):
+        readers.append(asyncio.create_task(listen(node, "news")))
     write(event="started", address=str(node.address))
     async for line in lines:
         command = json.loads(line)
@@ -93,7 +103,7 @@ async def main():
         if command["do"] == "leave":
             break
     await node.close()
-    await reporter
+    await asyncio.gather(*readers)
 
 
 if __name__ == "__main__":

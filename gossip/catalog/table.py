@@ -108,19 +108,17 @@ class Catalog:
     def find(self, name: str, *, tag: str | None = None, passing: bool = False) -> list[Instance]:
         """The instances of a service, sorted by node and id. Those on silent nodes are critical,
         unless no other one is passing."""
-        return self._find(of_service(name), tag, passing)
+        known = self.instances(of_service(name))
+        return _judged([each for each in known if tag is None or tag in each.tags], passing)
 
     def takers(self, name: str, *, passing: bool = False) -> list[Instance]:
         """Who takes calls for a service by mutual TLS: its proxies, and instances that can.
 
         Only those of members count. Gateways rely on that, as anybody can invent another node.
         """
-        return [each for each in self._find(of_takers(name), None, passing) if each.host.port]
-
-    def _find(self, topic: Topic, tag: str | None, passing: bool) -> list[Instance]:
-        tagged = [each for each in self.instances(topic) if tag is None or tag in each.tags]
-        found = unless_alone(tagged, Health.PASSING)
-        return [each for each in found if each.status is Health.PASSING] if passing else found
+        return _judged(
+            [each for each in self.instances(of_takers(name)) if each.host.port], passing
+        )
 
     def instances(self, topic: Topic) -> tuple[Instance, ...]:
         """Those of a topic, for callers that choose by themselves and then call `unless_alone`."""
@@ -337,3 +335,8 @@ class Catalog:
 
     def _end(self, topic: Topic) -> None:
         self._gone = self._indexes.pop(topic, self.index)
+
+
+def _judged(instances: list[Instance], passing: bool) -> list[Instance]:
+    found = unless_alone(instances, Health.PASSING)
+    return [each for each in found if each.status is Health.PASSING] if passing else found

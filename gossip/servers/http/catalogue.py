@@ -104,13 +104,13 @@ def _instances(
 
 def _takers(pool: Pool, catalog: Catalog, request: Request) -> Any:
     index = catalog.index_of(of_takers(request.rest))
-    found = _wanted(pool, request, catalog.instances(of_takers(request.rest)))
+    found = _wanted(pool, request, catalog.takers(request.rest))
     return request.chosen((shapes.row(each, pool.datacenter, index) for each in found), shapes.ROW)
 
 
 def _health_of_takers(pool: Pool, catalog: Catalog, request: Request) -> Any:
     index = catalog.index_of(of_takers(request.rest))
-    found = catalog.instances(of_takers(request.rest))
+    found = catalog.takers(request.rest)
     entries = []
     for each in _wanted(pool, request, found, flag(request.query, "passing")):
         entries.append(shapes.entry(each, pool.datacenter, index))

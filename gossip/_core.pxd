@@ -2,6 +2,15 @@
 
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 
+cdef extern from *:
+    """
+    #define gossip_read(at) __atomic_load_n((at), __ATOMIC_RELAXED)
+    #define gossip_count(at, n) __atomic_store_n((at), gossip_read(at) + (n), __ATOMIC_RELAXED)
+    """
+    # Counters that one thread at a time writes, and others read without a lock.
+    uint64_t gossip_read(uint64_t* at) noexcept nogil
+    void gossip_count(uint64_t* at, uint64_t n) noexcept nogil
+
 cdef struct addr_t:
     uint8_t[16] ip
     uint8_t len          # 4 or 16; 0 means none

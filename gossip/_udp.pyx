@@ -18,6 +18,8 @@ from gossip._core cimport (
     Swim,
     addr_t,
     batch_t,
+    gossip_count,
+    gossip_read,
     lock_release,
     lock_take,
     slot_t,
@@ -29,15 +31,6 @@ from gossip._core cimport (
     swim_send_failed,
     swim_tick,
 )
-
-cdef extern from *:
-    """
-    #define gossip_read(at) __atomic_load_n((at), __ATOMIC_RELAXED)
-    #define gossip_count(at, n) __atomic_store_n((at), gossip_read(at) + (n), __ATOMIC_RELAXED)
-    """
-    # Counters that one thread writes and another may read.
-    uint64_t gossip_read(uint64_t* at) noexcept nogil
-    void gossip_count(uint64_t* at, uint64_t n) noexcept nogil
 
 cdef extern from "<time.h>" nogil:      # posix.time names <sys/time.h>, which need not bring it
     cdef struct timespec:

@@ -94,6 +94,7 @@ def call_from_a_thread(a: blocking.Node, b: blocking.Node, number: int) -> None:
     assert a.members()
     assert b.stats().packets_received
     assert a.member("b") is not None
+    b.state["number"] = b"%d" % number
     a.send_event("deploy", os.urandom(20))
     b.query("load", os.urandom(20), timeout=0.1).close()
     if number % 10 == 0:
@@ -104,11 +105,14 @@ def call_from_a_thread(a: blocking.Node, b: blocking.Node, number: int) -> None:
 def talk_from_threads() -> None:
     """Two nodes of a Serf pool without async: several threads call them, and the core, at once."""
     with (
-        blocking.Node("a", bind="127.0.0.1:0", **BUSY) as a,
-        blocking.Node("b", bind="127.0.0.1:0", seeds=[str(a.address)], **BUSY) as b,
+        blocking.Node("a", bind="127.0.0.1:0", state=True, **BUSY) as a,
+        blocking.Node("b", bind="127.0.0.1:0", seeds=[str(a.address)], state=True, **BUSY) as b,
         ThreadPoolExecutor(3) as threads,
     ):
         calls = [threads.submit(call_from_a_thread, a, b, number) for number in range(ROUNDS)]
+        while not all(call.done() for call in calls):  # kept answers are read without the lock
+            a.alive()
+            a.state.find("number")
         for call in calls:
             call.result()
 

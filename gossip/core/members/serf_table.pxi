@@ -152,7 +152,7 @@ cdef void serf_set_identity(serf_table_t* self, serf_member_t* member,
     map_drop(&self.addresses, &member.at.entry)
     identity_release(self.identities, member.identity)
     member.identity = identity
-    self.changes += 1
+    gossip_count(&self.changes, 1)
     serf_put_address(self, member)
 
 
@@ -216,7 +216,7 @@ cdef void serf_set_status(serf_table_t* self, serf_member_t* member,
         member.gone = self.counts[status]
         row_slot(list_, member.gone)[0] = member.number
     self.counts[status] += 1
-    self.changes += 1
+    gossip_count(&self.changes, 1)
     member.status = status
 
 

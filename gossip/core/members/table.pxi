@@ -141,7 +141,7 @@ cdef bint all_can(const table_t* self, uint32_t ability) noexcept nogil:
 
 
 cdef inline void renew(table_t* self, member_t* member, uint32_t incarnation) noexcept nogil:
-    self.changes += 1
+    gossip_count(&self.changes, 1)
     member.incarnation = incarnation
 
 
@@ -254,7 +254,7 @@ cdef uint32_t table_add(
     member.udp_failures = 0
     member.sure = self.doubts
     self.counts[state] += 1
-    self.changes += 1
+    gossip_count(&self.changes, 1)
     map_put(&self.names, &member.entry)
     if state <= STATE_LEFT:
         table_promote(self, row, rng)
@@ -270,7 +270,7 @@ cdef void row_free(table_t* self, uint32_t row) noexcept nogil:
     member.identity = NULL
     member.order = self.free_row
     self.free_row = row
-    self.changes += 1
+    gossip_count(&self.changes, 1)
 
 
 cdef void table_remove(table_t* self, uint32_t row) noexcept nogil:
@@ -293,7 +293,7 @@ cdef inline void table_set_state(
     member.state = state
     count_abilities(self, member, 1)
     member.state_change_ns = now
-    self.changes += 1
+    gossip_count(&self.changes, 1)
 
 
 cdef inline void table_set_identity(
@@ -303,7 +303,7 @@ cdef inline void table_set_identity(
     cdef member_t* member = table_row(self, row)
     identity_release(self.identities, member.identity)
     member.identity = identity
-    self.changes += 1
+    gossip_count(&self.changes, 1)
 
 
 cdef uint32_t table_turn(

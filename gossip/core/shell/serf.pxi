@@ -310,7 +310,7 @@ cdef class Serf:
         """Takes no lock: who reads it must not wait."""
         if self.swim.is_foreign():
             return 0
-        return self.swim.swim.table.changes + self.serf.table.changes
+        return gossip_read(&self.swim.swim.table.changes) + gossip_read(&self.serf.table.changes)
 
     @property
     def alive_count(self):

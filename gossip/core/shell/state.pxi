@@ -277,7 +277,9 @@ cdef class Records:
     def version(self):
         """Takes no lock: who reads it must not wait."""
         cdef swim_t* s = self.swim.swim
-        return state_of(s).records.index if s.started and not self.swim.is_foreign() else 0
+        if not s.started or self.swim.is_foreign():
+            return 0
+        return gossip_read(&state_of(s).records.index)
 
     def stats(self):
         cdef state_t* state = state_of(self.swim._hold())

@@ -607,7 +607,7 @@ cdef class Swim:
     @property
     def changes(self):
         """Takes no lock: who reads it must not wait."""
-        return 0 if self.is_foreign() else self.swim.table.changes
+        return 0 if self.is_foreign() else gossip_read(&self.swim.table.changes)
 
     @property
     def health_score(self):

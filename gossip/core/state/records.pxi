@@ -201,7 +201,7 @@ cdef void records_show(records_t* self, record_t* record) noexcept nogil:
     """It has changed: it is the newest one from now on."""
     if record.index:
         records_lift(self, record)
-    self.index += not planted(BUG_INDEX_STANDS)
+    gossip_count(&self.index, not planted(BUG_INDEX_STANDS))
     record.index = self.index
     record.newer = NULL
     record.older = self.newest

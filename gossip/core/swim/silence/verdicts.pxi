@@ -28,7 +28,7 @@ cdef void set_turn(swim_t* s, member_t* row, case_t* case, uint32_t turn) noexce
     case.row = row.number
     if case_is_open(case) != before:
         row.flags ^= MEMBER_SILENT
-        s.table.changes += 1
+        gossip_count(&s.table.changes, 1)
         s.silence.count += -1 if before else 1
         choose_sources(s)
         plan_asking(s)

@@ -229,6 +229,9 @@ def test_nobody_to_choose_among_very_many(request_of_all: bytes) -> None:
         end = entries.end_suspicions() + 300 * 10**9
         entries.taken.clear()
         while (now := entries.due()) < end:
+            # Each probe reaps members, and glibc sorts their blocks when anybody next asks for a
+            # large one. Ask here, or a tick that opens a stream pays for a minute of reaping.
+            bytearray(PIECE)
             entries.tick_through(now)
         return [entries]
 

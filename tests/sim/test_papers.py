@@ -223,7 +223,7 @@ def test_lifeguards_tables_find_nothing_amiss_with_the_published_figures(
         assert YES in text.replace(legend_of(text), "")
         assert NO not in text.replace(legend_of(text), "")
         assert "Reversed" not in text
-        assert "2 runs of each cell of the whole grid" in text
+        assert "2 runs for every combination of parameters" in text
 
 
 def legend_of(text: str) -> str:

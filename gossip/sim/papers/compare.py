@@ -16,11 +16,13 @@ FEW = 100
 YES, BY_INTERVAL, NO = "✓", "~", "✗"
 
 LEGEND = (
-    "Each cell shows measured / published ({relation}). Below that is the 95 % interval for an "
-    "experiment of the\npublished size, estimated from the scatter of our runs. "
-    f"{YES}: the measured value is within {{band}} of the published one.\n{BY_INTERVAL}: only the"
-    f" interval comes that close; with fewer than {FEW} events, the interval contains the "
-    f"published value. {NO}: neither."
+    "Each cell shows our result, the published result, and in parentheses {relation}.\n"
+    "The second line of a cell is the 95 % interval for an experiment as large as the paper's, "
+    "estimated from the variation\nbetween our runs. "
+    f"{YES} means that our result is within {{band}} of the published result.\n"
+    f"{BY_INTERVAL} means that our result is further away, but part of its interval is that close. "
+    f"For a count of fewer than {FEW} events,\n{BY_INTERVAL} means that the interval contains the "
+    f"published result. {NO} means that the results disagree."
 )
 
 
@@ -88,12 +90,15 @@ class Order:
 
     def text(self) -> str:
         if not self.reversed:
-            return "as published"
+            return "our ranking is the same as the paper's"
         right = self.pairs - len(self.reversed)
-        apart = ", ".join(self.contradicted) or "none"
+        if self.contradicted:
+            overlap = f"The 95 % intervals do not overlap for {'; '.join(self.contradicted)}"
+        else:
+            overlap = "In each reversed pair, the two 95 % intervals overlap"
         return (
-            f"{right} of {self.pairs} pairs are in the published order. Reversed: "
-            f"{', '.join(self.reversed)}. Reversed with separate intervals: {apart}"
+            f"{right} of {self.pairs} pairs of configurations rank as in the paper. "
+            f"Reversed pairs: {'; '.join(self.reversed)}. {overlap}"
         )
 
 

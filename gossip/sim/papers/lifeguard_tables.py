@@ -133,11 +133,11 @@ def tallies(grid: Grid, effort: Effort) -> dict[str, Tally]:
     return found
 
 
-def legend(band: str, grid: Grid, effort: Effort, relation: str = "measured over published") -> str:
+def legend(band: str, grid: Grid, effort: Effort, relation: str = "their ratio") -> str:
     """What stands under a table: how to read it, and what it is made of."""
     count = grid.passes(effort)
-    part = "a part of the grid" if effort.quick else "the whole grid"
-    runs = f"{count} {'run' if count == 1 else 'runs'} of each cell of {part}."
+    part = "selected combinations" if effort.quick else "every combination"
+    runs = f"We made {count} {'run' if count == 1 else 'runs'} for {part} of parameters."
     return f"{LEGEND.format(band=band, relation=relation)}\n{runs}"
 
 
@@ -145,7 +145,9 @@ def judge(result: Result, columns: Mapping[str, Mapping[str, Compared]], effort:
     """Says of each column whether its order is the published one. No two figures may stand the
     other way round and be told apart. That each agrees is asked of the full form: the quick one
     has other cells."""
-    lines = ["Order of the configurations, column by column:"]
+    lines = [
+        "For each column, this list compares our ranking of the configurations with the paper's:"
+    ]
     for what, figures in columns.items():
         found = order(figures)
         lines.append(f"* {what}: {found.text()}.")
@@ -222,8 +224,9 @@ def absolute(found: Mapping[str, Tally]) -> str:
             related = ratio(measured.value, published)
             cells.append(f"{measured.value:,.0f} / {published:,} ({related})<br>{span(measured)}")
         rows.append([name, *cells])
-    return f"The counts themselves, in {TABLE_IV_RUNS:,} runs:\n\n" + table(
-        ["configuration", *COUNTS], rows
+    return (
+        "The next table compares our absolute counts with the paper's, each for a total of "
+        f"{TABLE_IV_RUNS:,} runs:\n\n" + table(["configuration", *COUNTS], rows)
     )
 
 
@@ -242,8 +245,9 @@ def origins(found: Mapping[str, Tally]) -> str:
                 means.append(f"{tally.count(wrong, among) / runs:.3g}")
             rows.append([name, duration, *means])
     return (
-        "False positives per run, by the length of an anomaly and the gap to the next one (both in "
-        "ms),\naveraged over all numbers of slow members:\n\n"
+        "The next table shows the mean number of false positives per run. Each row is for one "
+        "length of the anomaly, and each\ncolumn for one gap between anomalies, both in "
+        "milliseconds. The means include the runs with every number of slow members:\n\n"
         + table(["configuration", "anomaly", *(f"gap {gap}" for gap in gaps)], rows)
     )
 
@@ -267,8 +271,9 @@ def figure_2(found: Mapping[str, Tally]) -> str:
                              for slow, count in mine.items())])  # fmt: skip
     slow_ones = by_slow(found["SWIM"])
     return (
-        f"Figure 2: false positives by the number of slow members, in {FIGURE_2_RUNS} runs of "
-        "each; measured / published, as\nread off the figure by eye:\n\n"
+        "The next table repeats Figure 2 of the paper. It counts the false positives in "
+        f"{FIGURE_2_RUNS} runs for each number of slow\nmembers. The published counts are "
+        "approximate, because we read them off the figure:\n\n"
         + table(["configuration", *(f"{slow} slow" for slow in slow_ones)], rows)
     )
 
@@ -306,7 +311,7 @@ def load(effort: Effort) -> Result:
     header = ["configuration", "messages", *(f"{what}, % of SWIM" for what in columns)]
     result.tables += [
         table(header, rows),
-        legend(f"{LOAD_POINTS} points", WRONG, effort, "measured less published"),
+        legend(f"{LOAD_POINTS} points", WRONG, effort, "their difference"),
     ]
     judge(result, columns, effort)
     for name, each in columns["messages"].items():
@@ -366,7 +371,7 @@ def sweep(effort: Effort) -> Result:
         table(["alpha/beta", *LATENCIES], [row[:-counts] for row in rows]),
         legend("30 %", slow_grid, effort),
         table(["alpha/beta", *list(figures)[-counts:]], [[row[0], *row[-counts:]] for row in rows]),
-        f"{wrong_grid.passes(effort)} runs of each cell for this table.",
+        f"This table is based on {wrong_grid.passes(effort)} runs per combination of parameters.",
     ]
     judge(result, figures, effort)
     for name, each in figures[LATENCIES[0]].items():

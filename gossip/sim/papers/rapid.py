@@ -160,8 +160,8 @@ def add_bootstrap(result: Result, sizes: tuple[int, ...], jobs: int) -> None:
         )  # fmt: skip
         result.demand(found.views > size / 2, f"rapid: {size} nodes had {found.views} views")
         result.demand(found.seconds > 0, f"rapid: {size} nodes never held each other")
-    header = ["nodes", "different views", "at a look each second", "published", "ratio",
-              "seconds until all hold all", "published", "ratio"]  # fmt: skip
+    header = ["nodes", "different views", "sampled once a second", "published", "ratio",
+              "seconds until all know all", "published", "ratio"]  # fmt: skip
     result.tables.append(table(header, rows))
 
 
@@ -184,8 +184,8 @@ def add_troubles(result: Result, size: int, length_s: int, runs: int, jobs: int)
         )  # fmt: skip
         judge_trouble(result, name, done)
         lines[name.split(",")[0]] = [(at + 1.0, part) for at, part in enumerate(done[0].gone)]
-    header = [f"1 % of {size} nodes, {length_s} s", "runs", "opinion changed",
-              "most held them gone, %", "in the end, %", "most different views at once",
+    header = [f"1 % of {size} nodes, {length_s} s", "runs", "majority changes",
+              "seen as failed at the peak, %", "in the end, %", "most different views at once",
               "in the end", "removals", "returns", "removals of healthy ones"]  # fmt: skip
     result.tables.append(table(header, rows))
     result.pictures["rapid"] = chart(

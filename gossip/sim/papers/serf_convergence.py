@@ -202,9 +202,9 @@ def run(quick: bool, jobs: int) -> Result:
             if case == CASES[0] and size in DRAWN:
                 curves |= curves_of(size, done[0])
     header = [
-        "members", "loss", "failed", "runs", "99 % know", "formula", "ratio", "law of 3 contacts",
+        "members", "loss", "failed", "runs", "99 % know", "formula", "ratio", "with whole contacts",
         "99.99 % know", "formula", "ratio", f"missed in {LOOK_ON_S} s, %",
-        "by the retransmit limit, %", "claims waiting",
+        "expected, %", "messages queued",
     ]  # fmt: skip
     result.tables.append(table(header, rows))
     result.pictures["serf-convergence"] = chart(

@@ -154,14 +154,14 @@ def add_detection(result: Result, sizes: Mapping[int, int], jobs: int) -> None:
             f"swim: {size} members: first detection after {mean:.3f} periods, not {expected:.3f}",
         )
     header = ["members", "kills", "periods to the first detection", "e/(e-1)", "ratio",
-              "each draws anew", "round robin", "ratio", "in the first period, %",
-              "by either order"]  # fmt: skip
+              "random targets", "round robin", "ratio", "in the first period, %",
+              "expected, %"]  # fmt: skip
     result.tables.append(table(header, rows))
 
 
 def add_load(result: Result, sizes: Iterable[int]) -> None:
     loads = {size: load_of(size) for size in sizes}
-    header = ["members", "datagrams a member and period", "published", "ratio"]
+    header = ["members", "datagrams per member and period", "published", "ratio"]
     rows = [[size, load, LOAD, ratio(load, LOAD)] for size, load in loads.items()]
     result.tables.append(table(header, rows))
     for size, load in loads.items():
@@ -218,9 +218,9 @@ def add_infection(result: Result, sizes: Sequence[int], runs: int, jobs: int) ->
                 )
                 if size == sizes[-1]:
                     result.pictures["swim-infection"] = picture(size, heard, model)
-    header = ["members", "news on", "runs", "periods until half know", "plain model",
+    header = ["members", "update travels on", "runs", "periods until half know", "plain model",
               "1/(1+(n-1)e^-2t)", "until all know", "plain model", "all knew, % of runs",
-              "copies a member", "bound"]  # fmt: skip
+              "copies per member", "bound"]  # fmt: skip
     result.tables.append(table(header, rows))
 
 

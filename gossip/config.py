@@ -151,43 +151,48 @@ class Config:
     name: Annotated[
         str | None,
         Checked(_checks.own_name_problem, "1 to 255 bytes"),
-        "unique in the pool; None: GOSSIP_NAME, or the host name",
+        "the node's name, which must be unique in the pool. The default is GOSSIP_NAME, or else "
+        "the host name",
     ] = None
     seeds: Annotated[
         Sequence[str],
         Checked(_checks.seeds_problem),
-        "nodes to join, as `[nodename/]host[:port]`; without a port: that of `bind`, or 7946 if "
-        "that is 0. Default: GOSSIP_SEEDS, separated by commas or spaces",
+        "the nodes to contact in order to join the pool, as `[nodename/]host[:port]`. The default "
+        "port is the port in `bind`, or 7946 if that is 0. By default the seeds are read from "
+        "GOSSIP_SEEDS, separated by commas or spaces",
     ] = ()
     key: Annotated[
         Keys | None,
         Checked(_checks.key_problem, "16, 24 or 32 bytes"),
-        "the gossip key, as bytes or base64 text; or several, of which the first one encrypts. "
-        "Safer than in code: `key_file`, or the environment variables GOSSIP_KEY (base64) and "
-        "GOSSIP_KEY_FILE (a path)",
+        "the pool's encryption key, as bytes or base64 text. If you give several keys, the node "
+        "encrypts with the first. To keep the key out of your code, use `key_file`, or the "
+        "environment variable GOSSIP_KEY (base64) or GOSSIP_KEY_FILE (a path)",
     ] = field(default=None, repr=False)
     key_file: Annotated[
-        str | PurePath | None, Checked(_checks.path_problem), "a path to a file with the key"
+        str | PurePath | None,
+        Checked(_checks.path_problem),
+        "the path of a file that contains the encryption key",
     ] = None
     bind: Annotated[
         str,
         Checked(_checks.bind_problem),
-        "`address[:port]` for UDP and TCP, an IP address; port 0 takes a free one. With "
-        "`10.0.0.7:7946 or free` the first node of a machine gets the port, and each further one "
-        "takes a free port and joins the first. A loopback address without a port behaves the "
-        "same way. Default: GOSSIP_BIND",
+        "the IP address and port to listen on for UDP and TCP, as `address[:port]`. Port 0 picks "
+        "a free port. With `10.0.0.7:7946 or free`, the first node on a machine gets that port, "
+        "and each further node picks a free port and joins the first node. A loopback address "
+        "without a port behaves the same way. The default comes from GOSSIP_BIND, if that is set",
     ] = DEFAULT_BIND
     advertise: Annotated[
         str | None,
         Checked(_checks.advertise_problem),
-        "`address[:port]` at which others reach this node, if it is not `bind` (behind a NAT or "
-        "a proxy). None: `bind`; with 0.0.0.0 or [::] the address from which the node speaks to "
-        "its seeds, or at which it is first called",
+        "the `address[:port]` at which other members reach this node, for example behind NAT or a "
+        "proxy. The default is the address in `bind`. If that is 0.0.0.0 or [::], the node "
+        "advertises the local address of its first connection to a seed or from another member",
     ] = None
     label: Annotated[
         str,
         Checked(_checks.label_problem, "up to 255 bytes"),
-        "separates pools that could reach each other: packets with another label are dropped",
+        "a name that keeps pools on the same network apart. A node drops packets that have a "
+        "different label",
     ] = ""
     meta: Annotated[
         bytes,
@@ -197,74 +202,91 @@ class Config:
     plaintext: Annotated[
         bool,
         Switch(core=False),
-        "use no key, even if other machines can reach the node",
+        "allow the node to run without an encryption key, even if other machines can reach it",
     ] = False
     accept_member: Annotated[
         AcceptMember | None,
         Checked(_checks.accept_member_problem),
-        "a function, async or not, that is called once with each new member; False refuses it",
+        "a function, async or not, that is called once for each new member. If it returns False, "
+        "the member is refused",
     ] = None
     retry_join: Annotated[
         float,
         Seconds(0, DAY, core=False),
-        "if no seed answers, start alone, and try again after this time; names are resolved "
-        "again. 0: the start raises JoinError",
+        "if no seed answers, the node starts alone and tries again at this interval, resolving "
+        "the host names each time. With 0, starting the node raises JoinError instead",
     ] = 5.0
     leave_timeout: Annotated[
         float,
         Seconds(0, HOUR, core=False),
-        "how long the end of `async with` waits for the leave to spread",
+        "how long the node waits, at the end of `async with`, for the other members to learn that "
+        "it is leaving",
     ] = 5.0
     handle_signals: Annotated[
         bool,
         Switch(core=False),
-        "SIGINT and SIGTERM end the node's block, so that it leaves the pool, and the program "
-        "goes on after it. Another signal cuts the leave short. Only in the main thread",
+        "on SIGINT or SIGTERM, end the node's `async with` block, so that the node leaves the "
+        "pool and the program continues after the block. A second signal cuts the leave short. "
+        "This works only in the main thread",
     ] = False
 
     protocol_version: Annotated[
-        int, Count(1, 5), "memberlist's protocol version that this node speaks"
+        int, Count(1, 5), "the version of memberlist's protocol that this node speaks"
     ] = 2
     delegate_protocol_min: Annotated[
-        int, Count(0, 255), "oldest version of the application's protocol that it understands"
+        int,
+        Count(0, 255),
+        "the oldest version of the application's own protocol that this node understands",
     ] = 0
     delegate_protocol_max: Annotated[
-        int, Count(0, 255), "newest version of the application's protocol that it understands"
+        int,
+        Count(0, 255),
+        "the newest version of the application's own protocol that this node understands",
     ] = 0
     delegate_protocol_version: Annotated[
-        int, Count(0, 255), "version of the application's protocol that it speaks"
+        int, Count(0, 255), "the version of the application's own protocol that this node speaks"
     ] = 0
     tcp_timeout: Annotated[
         float, Seconds(0.001, HOUR), "how long one exchange over TCP may take"
     ] = 10.0
     indirect_checks: Annotated[
-        int, Count(0, 64), "members asked to ping one that did not answer"
+        int,
+        Count(0, 64),
+        "if a member does not answer a ping, the node asks this many other members to ping it",
     ] = 3
     retransmit_mult: Annotated[
         int,
         Count(0, 1000),
-        "how often each message is sent: this number, multiplied by ceil(log10(members + 1))",
+        "a node sends each gossip message this many times, multiplied by ceil(log10(members + 1))",
     ] = 4
     suspicion_mult: Annotated[
         int,
         Count(1, 34),
-        "a suspect is marked as failed after at least this many probe intervals, times "
-        "log10(members)",
+        "sets the shortest time until a suspected member is marked as failed. That time is this "
+        "many probe intervals, multiplied by log10(members)",
     ] = 4
     suspicion_max_timeout_mult: Annotated[
         int,
         Count(1, 1000),
-        "how many times longer that takes while no other member confirms the suspicion",
+        "if no other member confirms a suspicion, the time until the member is marked as failed "
+        "is longer by this factor",
     ] = 6
     push_pull_interval: Annotated[
         float,
         Seconds(0, DAY),
-        "time between two exchanges of the whole state with a random member; longer in pools of "
-        "more than 32; 0: never",
+        "how often the node exchanges its whole state with a random member. The interval is "
+        "longer in pools of more than 32 members. 0 turns these exchanges off",
     ] = 30.0
-    probe_interval: Annotated[float, Seconds(0.001, HOUR), "time between two probes"] = 1.0
+    probe_interval: Annotated[
+        float,
+        Seconds(0.001, HOUR),
+        "how often the node probes a member, that is, pings it to check that it is alive",
+    ] = 1.0
     probe_timeout: Annotated[
-        float, Seconds(0.001, HOUR), "how long a probe waits before it asks other members to ping"
+        float,
+        Seconds(0.001, HOUR),
+        "how long the node waits for the answer to a probe before it asks other members to ping "
+        "the same member",
     ] = 0.5
     disable_tcp_pings: Annotated[
         bool, Switch(), "do not try TCP when a member does not answer over UDP"
@@ -275,46 +297,53 @@ class Config:
         "an unhealthy node lengthens its probe interval by at most this factor",
     ] = 8
     gossip_nodes: Annotated[
-        int, Count(0, 64), "members that each gossip round is sent to; 0: no gossip rounds"
+        int,
+        Count(0, 64),
+        "how many members the node sends to in each gossip round; 0 turns gossip rounds off",
     ] = 3
     gossip_interval: Annotated[
-        float, Seconds(0, HOUR), "time between two gossip rounds; 0: none"
+        float, Seconds(0, HOUR), "the time between two gossip rounds; 0 turns gossip rounds off"
     ] = 0.2
     early_gossip: Annotated[
         bool,
         Switch(),
-        "pass news on at once. If it is off, news waits for the next gossip round, as with Serf: "
-        "all members know later",
+        "forward updates immediately. If this is off, updates wait for the next gossip round, as "
+        "in Serf, and so spread more slowly",
     ] = True
     gossip_to_the_dead_time: Annotated[
         float,
         Seconds(0, YEAR),
-        ("how long a failed member still gets gossip, and stays in the table"),
+        "how long a failed member stays in the member table, and is still sent gossip",
     ] = 30.0
     gossip_verify_incoming: Annotated[
-        bool, Switch(), "with a key: refuse what is not encrypted"
+        bool, Switch(), "if the node has an encryption key, refuse unencrypted traffic"
     ] = True
     gossip_verify_outgoing: Annotated[
         bool,
         Switch(),
-        ("with a key: encrypt what is sent. Turn both off while you give a key to a running pool"),
+        "if the node has an encryption key, encrypt outgoing traffic. Turn this and "
+        "`gossip_verify_incoming` off while you add a key to a running pool",
     ] = True
     enable_compression: Annotated[
         bool | None,
         Switch(optional=True),
-        "compress what is sent; None: over TCP only. Compressed packets are shorter, not fewer, "
-        "and cost both sides processor time: use it where bandwidth is expensive",
+        "compress outgoing traffic. With None, only TCP traffic is compressed. Compression makes "
+        "packets shorter but does not reduce their number, and it costs processor time on both "
+        "sides. Use it where bandwidth is expensive",
     ] = None
     udp_buffer_size: Annotated[
-        int, Count(508, 65507), "largest packet that this node makes, in bytes"
+        int, Count(508, 65507), "the size of the largest packet that this node sends, in bytes"
     ] = 1400
     dead_node_reclaim_time: Annotated[
         float,
         Seconds(0, YEAR),
-        "after this time another address may take the name of a failed member; 0: never",
+        "how long after a member's failure a node at a different address may take over its name; "
+        "0 means never",
     ] = 0.0
     require_node_names: Annotated[
-        bool, Switch(core=False), "refuse seeds that do not say the name of their node"
+        bool,
+        Switch(core=False),
+        "refuse seeds that are not written with a node name, as in `nodename/host`",
     ] = False
     skip_inbound_label_check: Annotated[
         bool,
@@ -324,7 +353,8 @@ class Config:
     cidrs_allowed: Annotated[
         Sequence[str] | None,
         Checked(_checks.networks_problem),
-        "networks in which members may be, such as 10.0.0.0/8; None: all",
+        "the networks from which members are accepted, such as 10.0.0.0/8; None accepts all "
+        "networks",
     ] = None
 
     name_rule: Annotated[
@@ -333,17 +363,20 @@ class Config:
         "'serf' accepts only names of 1 to 128 characters of `A-Z a-z 0-9 - .`; 'any' accepts all",
     ] = "any"
     max_members: Annotated[
-        int, Count(1, 1 << 20), "members that a node knows at most; further ones are ignored"
+        int,
+        Count(1, 1 << 20),
+        "the maximum number of members that a node keeps track of; further members are ignored",
     ] = 65536
     new_names_per_packet: Annotated[
         int,
         Count(1, 1024),
-        ("new members accepted from one packet, against floods of invented names"),
+        ("how many new members the node accepts from one packet. This limits floods of fake names"),
     ] = 64
     event_buffer: Annotated[
         int,
         Count(1, 1 << 20, core=False),
-        "messages that wait for a slow reader of events; then the oldest are dropped",
+        "how many messages may be queued for code that reads events slowly. Beyond this number, "
+        "the oldest messages are dropped",
     ] = 4096
     report_pings: Annotated[bool, Switch(), "publish `PingCompleted` for each answered probe"] = (
         False
@@ -352,8 +385,9 @@ class Config:
     heal_interval: Annotated[
         float,
         Seconds(0, DAY),
-        "mean time between attempts to reconnect to failed members and missing seeds, so that a "
-        "partition heals (jitter 50 %); 0: never",
+        "how often the node tries to reconnect to failed members and missing seeds, so that a "
+        "partition heals. Each interval varies at random by up to 50 %. 0 turns these attempts "
+        "off",
     ] = 30.0
     heal_time: Annotated[
         float, Seconds(0, YEAR), "how long a node keeps trying to reconnect to a failed member"
@@ -361,57 +395,62 @@ class Config:
     crash_evidence: Annotated[
         bool,
         Switch(),
-        "mark a crashed process as failed within a tenth of a second, since its system refuses "
-        "packets and connections. Each node keeps about six idle connections",
+        "mark a crashed process as failed within a tenth of a second, by noticing that its "
+        "machine refuses packets and connections. For this purpose, each node keeps about six "
+        "idle connections open",
     ] = True
     silence_timeout: Annotated[
         float | None,
         Seconds(0, HOUR, core=False, optional=True),
-        "a member that answers nobody for this long is `silent`, and gets no work until it "
-        "answers. Costs 3.4 packets a second. None: two fifths of `probe_timeout`, but at least "
-        "0.08 s; 0: members are never silent",
+        "if a member answers no pings for this long, it is marked as `silent`, and gets no work "
+        "until it answers again. The detection costs each node 3.4 packets a second. The default "
+        "is two fifths of `probe_timeout`, but at least 0.08 s. 0 turns the detection off",
     ] = None
 
     aead: Annotated[
         AeadChoice,
         Choice(get_args(AeadChoice)),
-        "what encrypts: 'evp' calls the OpenSSL of the interpreter, or the system's, without the "
-        "GIL; 'cryptography' needs the GIL for each packet; 'auto' takes the first that works, and "
-        "`Stats.aead` says which one that is",
+        "which library does the encryption. 'evp' uses Python's or the system's OpenSSL, and does "
+        "not need the GIL. 'cryptography' needs the GIL for each packet. 'auto' uses the first of "
+        "these that works; `Stats.aead` shows which one was chosen",
     ] = "auto"
     driver: Annotated[
         DriverChoice,
         Choice(get_args(DriverChoice)),
-        "'thread' handles packets on a thread of its own that needs no GIL, so that the node "
-        "answers while the interpreter is busy; 'asyncio' does it on the event loop. Streams, "
-        "events and all calls stay on the event loop with both. 'auto' is 'thread', but 'asyncio' "
-        "where a thread is no help: for packets that are encrypted with the GIL (`aead`), where "
-        "gevent has replaced threads, and from the 65th node of a process on; `Stats.driver` says "
-        "which one it is",
+        "where packets are handled. 'thread' uses a separate thread that needs no GIL, so the "
+        "node answers even while the interpreter is busy. 'asyncio' uses the event loop. With "
+        "both drivers, TCP streams, events and method calls run on the event loop. 'auto' chooses "
+        "'thread' unless a thread would not help. It chooses 'asyncio' if encryption needs the "
+        "GIL (see `aead`), if gevent has replaced threads, or if the process already has 64 "
+        "nodes. `Stats.driver` shows which driver was chosen",
     ] = "auto"
     loop_lag_bound: Annotated[
         float,
         Seconds(0, HOUR, core=False),
-        "publish `LoopLagged` if the event loop was late by more than this; 0: never",
+        "publish `LoopLagged` if the event loop was late by more than this time; 0 turns the "
+        "event off",
     ] = 0.5
     app_stall_timeout: Annotated[
         float | None,
         Seconds(0, DAY, core=False, optional=True),
-        "with the thread driver: if the event loop is blocked for this long, the node stops "
-        "answering until it runs again, so that a hanging program fails in its pool. 0: it "
-        "always answers. None: 60 s with driver='auto', 0 with 'thread'. With driver='asyncio' a "
-        "node cannot answer while its loop is blocked",
+        "if the event loop is blocked for this long, the thread driver stops answering pings "
+        "until the loop runs again. The pool then marks the hanging program as failed. With 0, "
+        "the thread always answers. None means 60 s with driver='auto', and 0 with "
+        "driver='thread'. With driver='asyncio', a node can never answer while its loop is "
+        "blocked",
     ] = None
     trace_file: Annotated[
         str | PurePath | None,
         Checked(_checks.path_problem),
-        "write every packet to this file, as a line of JSON that `gossip decode` would print; only "
-        "its owner can read it, and with `<file>.1`, its older half, it grows to 64 MiB at most",
+        "write every packet to this file, as a line of JSON in the format of `gossip decode`. "
+        "Only the file's owner can read it. The older half of the trace is moved to `<file>.1`, "
+        "and the two files together grow to at most 64 MiB",
     ] = None
     trace_payloads: Annotated[
         bool,
         Switch(core=False),
-        "also write payloads of applications and metadata to `trace_file`; keys are never written",
+        "also write application payloads and metadata to `trace_file`. Encryption keys are never "
+        "written",
     ] = False
 
     def __post_init__(self) -> None:

@@ -115,22 +115,26 @@ class NodeConfig(Config):
     tags: Annotated[
         Mapping[str, str],
         Checked(_checks.tags_problem, "512 bytes in all"),
-        "names with values that every member knows about this one, such as `{'role': 'web'}`",
+        "key-value pairs that describe this node and that every member can see, such as `{'role': "
+        "'web'}`",
         RELOADS,
     ] = field(default_factory=dict, hash=False)
     keyring_file: Annotated[
         str | PurePath | None,
         Checked(_checks.path_problem),
-        "a path to Serf's keyring file, instead of `key` and `key_file`: changes by `node.keys` "
-        "are written there",
+        "the path of a keyring file in Serf's format, to use instead of `key` and `key_file`. "
+        "Changes made through `node.keys` are saved to this file",
     ] = None
     snapshot_path: Annotated[
         str | PurePath | None,
         Checked(_checks.path_problem),
-        "a file that remembers members and Lamport times for the next start",
+        "a file in which the node saves the known members and its Lamport clocks for the next "
+        "start",
     ] = None
     rejoin_after_leave: Annotated[
-        bool, Switch(core=False), "use the members of the snapshot even if the node had left"
+        bool,
+        Switch(core=False),
+        "at startup, rejoin the members in the snapshot file even if the node had left the pool",
     ] = False
     replay_on_join: Annotated[
         bool, Switch(core=False), "also receive user events that were sent before the join"
@@ -144,28 +148,32 @@ class NodeConfig(Config):
     state_path: Annotated[
         str | PurePath | None,
         Checked(_checks.path_problem),
-        "a file that keeps the shared records of `state`, so that they outlive a stop of the whole "
-        "pool",
+        "a file in which the node saves the shared records of `state`, so that they survive even "
+        "if the whole pool stops",
     ] = None
     topics: Annotated[
         bool,
         Switch(core=False),
-        "keep a connection with each member that has this, too, for messages: `Node.topic`",
+        "enable publish and subscribe with `Node.topic`. The node keeps a connection open to "
+        "every other member that has this setting",
     ] = False
 
     user_event_buffer: Annotated[
         int,
         Count(1, 65536),
-        "Lamport times remembered to recognise repeated user events (Serf's EventBuffer)",
+        "the node remembers the user events of this many recent Lamport times, so that it can "
+        "recognise duplicates (Serf's EventBuffer)",
     ] = 512
-    query_buffer: Annotated[int, Count(1, 65536), "the same for queries"] = 512
+    query_buffer: Annotated[int, Count(1, 65536), "like `user_event_buffer`, but for queries"] = 512
     user_event_size_limit: Annotated[
-        int, Count(1, 9216), "bytes of the name and payload of a user event"
+        int,
+        Count(1, 9216),
+        "the maximum size of a user event's name and payload together, in bytes",
     ] = 512
-    query_size_limit: Annotated[int, Count(1, 9216), "bytes of a query"] = 1024
-    query_response_size_limit: Annotated[int, Count(1, 9216), "bytes of an answer to a query"] = (
-        1024
-    )
+    query_size_limit: Annotated[int, Count(1, 9216), "the maximum size of a query, in bytes"] = 1024
+    query_response_size_limit: Annotated[
+        int, Count(1, 9216), "the maximum size of an answer to a query, in bytes"
+    ] = 1024
     query_timeout_mult: Annotated[
         int,
         Count(1, 1000),
@@ -175,28 +183,36 @@ class NodeConfig(Config):
     coalesce_period: Annotated[
         float,
         Seconds(0, HOUR, core=False),
-        "merge the events about members for at most this time; 0: off",
+        "collect membership events for at most this time, and merge them before they are "
+        "published; 0 turns merging off",
     ] = 0.0
     quiescent_period: Annotated[
         float,
         Seconds(0, HOUR, core=False),
-        "publish merged events earlier when none came for this time; 0: off",
+        "publish the merged events early if no new event has arrived for this time; 0 turns "
+        "merging off",
     ] = 0.0
     user_coalesce_period: Annotated[
-        float, Seconds(0, HOUR, core=False), "`coalesce_period` for user events"
+        float, Seconds(0, HOUR, core=False), "like `coalesce_period`, but for user events"
     ] = 0.0
     user_quiescent_period: Annotated[
-        float, Seconds(0, HOUR, core=False), "`quiescent_period` for user events"
+        float, Seconds(0, HOUR, core=False), "like `quiescent_period`, but for user events"
     ] = 0.0
 
     broadcast_timeout: Annotated[
-        float, Seconds(0.001, HOUR), "how long a leave waits until its message has been sent"
+        float,
+        Seconds(0.001, HOUR),
+        "how long a leaving node waits for its leave message to be sent",
     ] = 5.0
     leave_propagate_delay: Annotated[
-        float, Seconds(0, HOUR), "how long a leaving node stays, while the others pass the news on"
+        float,
+        Seconds(0, HOUR),
+        "how long a leaving node keeps running while the other members spread its leave message",
     ] = 1.0
     reap_interval: Annotated[
-        float, Seconds(0.001, DAY), "how often old failed and left members are forgotten"
+        float,
+        Seconds(0.001, DAY),
+        "how often the node removes members that failed or left long ago from its list",
     ] = 15.0
     recent_intent_timeout: Annotated[
         float,
@@ -204,7 +220,9 @@ class NodeConfig(Config):
         "how long a node remembers a join or leave message about an unknown member",
     ] = 300.0
     reconnect_timeout: Annotated[
-        float, Seconds(0, YEAR), "how long a failed member is called and remembered"
+        float,
+        Seconds(0, YEAR),
+        "how long the node remembers a failed member, and tries to reconnect to it",
     ] = 86400.0
     tombstone_timeout: Annotated[
         float, Seconds(0, YEAR), "how long a member that left is remembered"
@@ -218,16 +236,16 @@ class NodeConfig(Config):
         float, Seconds(0, DAY), "how often the length of the queues is checked; 0: never"
     ] = 30.0
     queue_depth_warning: Annotated[
-        int, Count(1, 1 << 20), "messages in a queue that cause a warning in the log"
+        int, Count(1, 1 << 20), "log a warning if a queue holds this many messages"
     ] = 128
     max_queue_depth: Annotated[
-        int, Count(0, 1 << 20), "messages that stay in a queue when it is checked"
+        int, Count(0, 1 << 20), "at each check, a longer queue is cut down to this many messages"
     ] = 4096
     min_queue_depth: Annotated[
         int,
         Count(0, 1 << 20),
-        "above 0, queues are cut to this or twice the number of members, whichever is more, and "
-        "`max_queue_depth` does not count",
+        "if above 0, this replaces `max_queue_depth`: queues are cut down to this length or to "
+        "twice the number of members, whichever is more",
     ] = 0
     enable_name_conflict_resolution: Annotated[
         bool, Switch(core=False), "if two nodes have the same name, the pool votes which one stays"

@@ -150,7 +150,7 @@ def judge(result: Result, columns: Mapping[str, Mapping[str, Compared]], effort:
     ]
     for what, figures in columns.items():
         found = order(figures)
-        lines.append(f"* {what}: {found.text()}.")
+        lines.append(f'* In the column "{what}", {found.text()}.')
         for pair in found.contradicted:
             result.demand(False, f"{result.title}: {what}: {pair} stand the other way round")
         for name, each in figures.items():

@@ -81,7 +81,7 @@ def load(name: str, path: str, *, loaded: bool, trusted: Callable[[str], bool]) 
     try:
         library = Library(path, loaded=loaded)
         if not trusted(library.version):
-            raise UnusableError(f"{name}: what answers there is {library.version}")
+            raise UnusableError(f"{name}: the library found there is {library.version}")
         for key, plain, end in _KNOWN_ANSWERS:
             if not EvpCipher(library, key).answers(_NONCE, _AAD, plain, end):
                 raise UnusableError(f"{name}: {library.version} gives a wrong answer")

@@ -180,7 +180,7 @@ def checked_name(name: str) -> str:
 
 def checked_payload(payload: bytes, what: str = "a payload") -> bytes:
     if not isinstance(payload, bytes | bytearray | memoryview):
-        raise WrongTypeError(f"{what} is bytes, not {type(payload).__name__}")
+        raise WrongTypeError(f"{what} must be bytes, not {type(payload).__name__}")
     return bytes(payload)
 
 
@@ -199,7 +199,7 @@ def check_exact(tags: Mapping[str, str]) -> None:
 
 def check_timeout(timeout: float | None) -> None:
     if timeout is not None and (not isinstance(timeout, int | float) or timeout != timeout):
-        raise WrongTypeError(f"a timeout is a number of seconds, not {timeout!r}")
+        raise WrongTypeError(f"a timeout must be a number of seconds, not {timeout!r}")
 
 
 def is_misplaced(error: OSError) -> bool:

@@ -35,7 +35,7 @@ def place_to_serve(
     except ValueError as error:
         raise ArgumentError(f"the address for {server}: {error}") from None
     if not keyed and not ip_address(address.host).is_loopback:
-        text = f"{server} at {address} could be used by everybody who reaches it"
+        text = f"{server} at {address} would be open to everybody who can reach it"
         raise ArgumentError(f"{text}: bind it to 127.0.0.1{remedy and f', or {remedy}'}")
     return address
 
@@ -48,8 +48,8 @@ def objection(headers: Mapping[str, str], *, is_page: bool = False) -> str | Non
     host = headers.get("Host")
     if host is not None and not _is_here(host):
         return (
-            f"the request is for the host {_shown(host)}, and only an IP address or localhost is "
-            "answered: other names could be those of a web page that was pointed at this machine"
+            f"the request is for the host {_shown(host)}, but only an IP address or localhost is "
+            "accepted: another name could belong to a web page that was pointed at this machine"
         )
     origin = headers.get("Origin")
     if origin is not None and (host is None or origin.lower() not in _own_origins(host)):

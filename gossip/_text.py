@@ -37,7 +37,7 @@ def duration(text: str) -> float:
     """The seconds of a duration as Go writes it: `1m30s`, `-5s`, or `0`. Raises ValueError."""
     found = _DURATION.fullmatch(text) if len(text) <= 100 else None  # more takes long to read
     if found is None:
-        raise ValueError(f"{text!r} is no duration")
+        raise ValueError(f"{text!r} is not a duration")
     seconds = sum(float(number) * _UNITS[unit] for number, unit in re.findall(_PART, found[2]))
     return -seconds if found[1] == "-" else seconds
 

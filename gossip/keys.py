@@ -105,7 +105,7 @@ def _in_lines(text: str) -> Iterator[tuple[str, str]]:
         named = _NAMED.match(line)
         if named:
             if not _NAME_OF_KEY.search(named[1]):
-                raise KeyringError(f"{place}this line names something that is no key")
+                raise KeyringError(f"{place}this line names something that is not a key")
             line = line[named.end() :]
         yield from ((place, entry) for entry in re.split(r"[\s,]+", line) if entry)
 

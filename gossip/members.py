@@ -220,7 +220,7 @@ def split_seed(text: str) -> tuple[str, str, int | None]:
     if port == 0:
         raise ValueError(f"{text!r} has port 0; give the port on which that node listens")
     if any(letter.isspace() or letter in ",;" for letter in host):
-        raise ValueError(f"{host!r} is no host name; give each seed as a string of its own")
+        raise ValueError(f"{host!r} is not a host name; give each seed as a string of its own")
     problem = link_local_problem(host)
     if problem is not None:
         raise ValueError(problem)

@@ -123,7 +123,7 @@ class SnapshotFile:
             os.lockf(self._descriptor, os.F_TLOCK, 0)
         except (BlockingIOError, PermissionError) as error:
             self.close()
-            text = "the node of another process writes it; give each a file of its own"
+            text = "a node in another process writes to it; give each node its own file"
             raise OSError(error.errno, text) from None
         except OSError:  # a file system without locks
             pass

@@ -87,7 +87,7 @@ class Vivaldi:
         if len(other.vec) != len(self.coordinate.vec):
             raise CoordinateError("coordinates of different dimensions")
         if not other.valid:
-            raise CoordinateError("a coordinate with a value that is no number")
+            raise CoordinateError("a coordinate with a value that is not a number")
         if not 0 <= rtt <= RTT_MAX:
             raise CoordinateError(f"a round trip of {rtt!r} s; it must be 0 to {RTT_MAX:g} s")
         filtered = self._filtered(node, rtt)

@@ -396,7 +396,7 @@ class Layer(ABC, Generic[Q]):
         told = tags
         if self.config.state:
             if STATE.keys() & tags.keys():
-                raise ArgumentError("the tag 'gs' is taken: it says that a node has state=True")
+                raise ArgumentError("the tag 'gs' is reserved: it marks a node with state=True")
             told = tags | STATE
         meta = encode_tags(told, self.config.delegate_protocol_version)
         self._internal = {

@@ -59,13 +59,13 @@ class Reach(Protocol):
 
 def checked_key(key: str) -> bytes:
     if not isinstance(key, str):
-        raise WrongTypeError(f"the key of a record is a text, not {key!r}")
+        raise WrongTypeError(f"the key of a record must be a string, not {key!r}")
     if not key:
-        raise ArgumentError("the key of a record has at least one letter")
+        raise ArgumentError("the key of a record must not be empty")
     try:
         return encode_name(key)
     except UnicodeEncodeError:
-        raise ArgumentError(f"the key {key!r} is no text that UTF-8 can carry") from None
+        raise ArgumentError(f"the key {key!r} cannot be encoded as UTF-8") from None
 
 
 def checked_prefix(prefix: str) -> bytes:

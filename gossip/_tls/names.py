@@ -45,7 +45,7 @@ def name_problem(service: str) -> str | None:
         return None
     text = f"the service {service[:100]!a} gets no certificate"
     if "." in service:
-        return f"{text}: rules would take what follows its dot for a datacentre"
+        return f"{text}: rules would read the part after its dot as a datacentre"
     return f"{text}: its name must have 1 to 63 letters, digits, - and _"
 
 

@@ -27,12 +27,12 @@ RENEWAL = 8 * 3600
 """Seconds after which certificates are replaced: a third of their lifetime."""
 
 NO_KEY = (
-    "this pool has no key, so nobody can prove what a service is called: start its members with "
+    "this pool has no key, so services cannot prove their names: start its members with "
     "--key-file (see `gossip keygen`)"
 )
 WEAK_KEY = (
-    "the key looks like words, and a certificate would let anybody test guesses: replace the key "
-    "by one of `gossip keygen`, or give the agents --service-key-file"
+    "the key looks like words, and a certificate would let anybody test guesses: replace it with "
+    "a key from `gossip keygen`, or give the agents --service-key-file"
 )
 
 

@@ -51,5 +51,5 @@ class Hello(NamedTuple):
         try:
             encode_name(hello.sender)
         except UnicodeError:
-            raise ValueError("no member can have the name in its greeting") from None
+            raise ValueError("its greeting has an invalid member name") from None
         return hello

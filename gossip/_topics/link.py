@@ -91,7 +91,7 @@ class Link(asyncio.Protocol):
         while end - at >= head:
             size, kind, named = HEAD.unpack_from(data, at)
             if not named <= size <= named + bounds.PIECE_BYTES:
-                raise ValueError("it sent no frame of topics; does only one side have a key?")
+                raise ValueError("it did not send a topic frame; does only one side have a key?")
             begin = at + head
             if end - begin < size:
                 break
@@ -106,7 +106,7 @@ class Link(asyncio.Protocol):
     def _handle(self, kind: int, topic: bytes, data: bytes) -> None:
         if self.owner is None:
             if kind != frames.HELLO or self._greeted is None:
-                raise ValueError("it spoke before it was accepted")
+                raise ValueError("it sent data before it was accepted")
             self.hello, greeted, self._greeted = Hello.decode(data), self._greeted, None
             greeted(self, self.hello)
         elif kind in (frames.PIECE, frames.LAST_PIECE):

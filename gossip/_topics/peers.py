@@ -216,7 +216,9 @@ class Peers:
                 warn_at = loop.time() + bounds.UNREACHED_SECONDS
             elif loop.time() > warn_at:
                 warn_at = math.inf
-                self._warn("no topics with %s: it takes no connection at %s", name, member.address)
+                self._warn(
+                    "no topics with %s: it does not accept connections at %s", name, member.address
+                )
             longest = bounds.REDIAL_FULL_SECONDS if name in self._refused else pause
             await self._pause(name, longest * random.uniform(0.5, 1))
             pause = min(2 * pause, bounds.REDIAL_SECONDS)

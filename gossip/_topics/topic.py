@@ -59,7 +59,7 @@ class Topic:
         self, exchange: Callable[[], Exchange], name: str, on_gap: Callable[[], object] | None
     ) -> None:
         if on_gap is not None and not callable(on_gap):
-            raise WrongTypeError(f"on_gap is a function, not {type(on_gap).__name__}")
+            raise WrongTypeError(f"on_gap must be a function, not {type(on_gap).__name__}")
         self.name = name
         self._key = _encoded(name)
         self._exchange = exchange
@@ -211,7 +211,7 @@ _new = tuple.__new__  # twice as fast as the constructor of a named tuple
 
 def _encoded(name: str) -> bytes:
     if not isinstance(name, str):
-        raise WrongTypeError(f"the name of a topic is a string, not {type(name).__name__}")
+        raise WrongTypeError(f"the name of a topic must be a string, not {type(name).__name__}")
     key = name.encode(errors="surrogatepass")
     if not 0 < len(key) <= bounds.NAME_BYTES:
         raise ArgumentError(

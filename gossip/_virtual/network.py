@@ -76,9 +76,11 @@ class Network:
 
     def set(self, loss: float, delay: tuple[float, float] | None, duplicates: float) -> None:
         if not (0 <= loss <= 1 and 0 <= duplicates <= 1):
-            raise ArgumentError("loss and duplicates are parts of all packets, from 0 to 1")
+            raise ArgumentError("loss and duplicates are fractions of all packets, from 0 to 1")
         if delay is not None and not 0 <= delay[0] <= delay[1]:
-            raise ArgumentError(f"delay is the shortest and the longest in seconds, not {delay}")
+            raise ArgumentError(
+                f"delay must be the shortest and the longest delay in seconds, not {delay}"
+            )
         self._loss, self._delay = loss, delay or self._delay
         self.engine.network(loss=loss, duplicates=duplicates)
         low, high = (round(seconds * SECOND) for seconds in self._delay)

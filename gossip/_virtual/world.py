@@ -55,7 +55,9 @@ class World:
             StateError: the world was played before, or an event loop runs already.
         """
         if self._loop is not None or asyncio._get_running_loop() is not None:
-            raise StateError("a world is played once, and by a function that is not async")
+            raise StateError(
+                "a world can be played only once, and only from a function that is not async"
+            )
         self._loop = loop = Loop(self._network)
         self._outcome: asyncio.Future[Any] = loop.create_future()
         loop.set_exception_handler(self._unhandled)

@@ -38,12 +38,12 @@ class AgentCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         context = self._context
-        text = "Whether the agent could use its settings when it read them last."
+        text = "Whether the agent could use its settings when it last read them."
         yield _gauge("agent_reload_successful", text, context.reloaded)
         if context.certificates:
             ends = min(each.not_valid_after_utc for each in context.certificates)
             days = (ends.timestamp() - time.time()) / DAY
-            yield _gauge("http_certificate_days", "Days until the certificate of HTTP ends.", days)
+            yield _gauge("http_certificate_days", "Days until the HTTP certificate expires.", days)
         for name in ("http", "dns"):
             if name in context.servers:
                 text = f"Answers by {name.upper()}."

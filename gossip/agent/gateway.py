@@ -76,7 +76,7 @@ class Gateway(Part):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         if context.own.http is None:
-            raise gossip.ConfigError({"wan": "a gateway answers by HTTP: give http as well"})
+            raise gossip.ConfigError({"wan": "a gateway answers over HTTP: give http as well"})
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

@@ -125,7 +125,7 @@ class Worker:
             try:
                 happening.event.respond(output[1])
             except gossip.GossipError as error:
-                self._complain(happening, f"answered in vain: {error}")
+                self._complain(happening, f"could not send its answer: {error}")
 
     def _complain(self, happening: Happening, fault: str) -> None:
         text = "event handler %r for %s %s"

@@ -72,7 +72,7 @@ async def called_by_bare(node: gossip.Memberlist, services: Callable[[], Collect
         refused |= callers
         why = "has services" if services() else "is in a pool of nodes"
         text = (
-            "%s: the bare memberlist member at %s cannot join, because this agent %s: for its pool "
-            "start another agent, with serf = false"
+            "%s: the bare memberlist member at %s cannot join, because this agent %s: start "
+            "another agent with serf = false for that pool"
         )
         _log.warning(text, node.name, ", ".join(sorted(callers)), why)

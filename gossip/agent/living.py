@@ -109,12 +109,18 @@ class Agent:
         self._living = asyncio.current_task()
         try:
             if self._is_free and await seeds_are_bare(self.node):
-                text = "%s: its seeds are bare memberlist members: so is it, without HTTP and DNS"
+                text = (
+                    "%s: its seeds are bare memberlist members, so it runs as one too, without "
+                    "HTTP and DNS"
+                )
                 _log.info(text, self.node.name)
                 self._become_bare()
             await self._stay(show)
             if self._gives_way:
-                text = "%s: this agent was alone: it is a bare member, too, without HTTP and DNS"
+                text = (
+                    "%s: this agent was alone, so it now runs as a bare member too, without HTTP "
+                    "and DNS"
+                )
                 _log.warning(text, self.node.name)
                 self._become_bare(name=self.node.name, bind=self._place)
                 await self._stay(show)
@@ -210,5 +216,5 @@ class Agent:
             if context.services is None:
                 later.add("services")
         if later:
-            _log.warning("the agent must be started anew for: %s", ", ".join(sorted(later)))
+            _log.warning("the agent must be started anew to change: %s", ", ".join(sorted(later)))
         _log.info("the settings were read again; changed: %s", ", ".join(sorted(changed)) or "none")

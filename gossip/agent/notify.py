@@ -20,7 +20,7 @@ def notify(*states: str) -> None:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as out:
             out.sendto("\n".join(states).encode(), address)
     except OSError as error:
-        _log.warning("systemd cannot be told %s: %s", states[0], error.strerror)
+        _log.warning("cannot notify systemd of %s: %s", states[0], error.strerror)
 
 
 async def keep_watchdog() -> None:

@@ -84,7 +84,7 @@ async def _tried(what: str, id: str, registered: Awaitable[str]) -> None:
     try:
         await registered
     except gossip.GossipError as error:
-        _log.error("the %s %s of the files is not registered: %s", what, id, one_line(str(error)))
+        _log.error("the %s %s from the files is not registered: %s", what, id, one_line(str(error)))
 
 
 class Agreement(Part):

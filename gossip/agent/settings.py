@@ -126,42 +126,44 @@ class Own:
     profile: Annotated[
         Profile,
         Choice(get_args(Profile)),
-        "the times of the protocol: for one data centre, for links between them, or for one "
+        "the protocol's timing: for one data centre, for links between data centres, or for one "
         "machine",
     ] = "lan"
     serf: Annotated[
         bool | None,
         Switch(optional=True),
-        "true: be a `gossip.Node`, which can join Serf's agents; false: be a bare memberlist "
-        "member. If not given, its pool decides",
+        "true: run as a `gossip.Node`, which can join Serf's agents; false: run as a bare "
+        "memberlist member. By default the agent matches the pool that it joins",
     ] = None
     coalesce: Annotated[On, "merge bursts of events, for 3 s or until 1 s of quiet"] = False
-    json: Annotated[On, "print events as one JSON object a line"] = False
+    json: Annotated[On, "print events as one JSON object per line"] = False
     event_handlers: Annotated[
         Sequence[str],
         Checked(_handlers_problem, f"up to {HANDLERS_MAX}"),
-        "commands that run when something happens, `[EVENT,...=]COMMAND`, as "
+        "commands that run when something happens, `[EVENT,...=]COMMAND`, such as "
         "`member-join,user:deploy=handler.sh`",
         RELOADS,
     ] = ()
     handler_timeout: Annotated[
         float,
         Seconds(0.1, DAY, core=False),
-        "an event handler that runs longer than this is ended",
+        "stop an event handler that runs longer than this",
         RELOADS,
     ] = 300.0
     log_level: Annotated[
         LogLevel,
         Choice(get_args(LogLevel), also={"trace": "debug", "warn": "warning", "err": "error"}),
-        "log this and worse on standard error: debug, info, warning or error",
+        "the lowest level that is logged on standard error: debug, info, warning or error",
         RELOADS,
     ] = "warning"
     log_format: Annotated[
-        LogFormat, Choice(get_args(LogFormat)), "lines for a reader, or one JSON object a line"
+        LogFormat,
+        Choice(get_args(LogFormat)),
+        "log as readable text, or as one JSON object per line",
     ] = "text"
     log_file: Annotated[
         File,
-        "log into this file instead, with times and events; SIGHUP opens it anew, for logrotate",
+        "log to this file instead, with timestamps and events; SIGHUP reopens it, for logrotate",
     ] = None
     serve: Annotated[
         On,
@@ -170,16 +172,20 @@ class Own:
     ] = True
     rpc_addr: Annotated[
         Place,
-        "listen there for commands (Serf's RPC), as 127.0.0.1:7373; beyond loopback a key is "
-        "needed",
+        "listen for commands (Serf's RPC) at this address, such as 127.0.0.1:7373; an address "
+        "other than loopback needs a key",
     ] = None
-    rpc_auth: Annotated[str | None, Checked(_secret_problem), "the key that commands need"] = None
-    rpc_auth_file: Annotated[File, "a file with that key"] = None
-    metrics_addr: Annotated[Place, "serve metrics for Prometheus there, as 127.0.0.1:9746"] = None
+    rpc_auth: Annotated[
+        str | None, Checked(_secret_problem), "the key that RPC clients must send"
+    ] = None
+    rpc_auth_file: Annotated[File, "a file with the key that RPC clients must send"] = None
+    metrics_addr: Annotated[
+        Place, "serve Prometheus metrics at this address, such as 127.0.0.1:9746"
+    ] = None
     http: Annotated[
         Place,
-        "serve Consul's HTTP API for the services of the pool there, as 127.0.0.1:8500; beyond "
-        "loopback a token and a certificate are needed",
+        "serve Consul's HTTP API for the pool's services at this address, such as 127.0.0.1:8500; "
+        "an address other than loopback needs a token and a certificate",
     ] = None
     http_token_file: Annotated[File, "a file with the token that clients of `http` must send"] = (
         None
@@ -193,7 +199,9 @@ class Own:
         "only as that service",
     ] = ()
     http_cert_file: Annotated[
-        File, "the certificate with which `http` speaks HTTPS, and those of its issuers, in PEM"
+        File,
+        "the certificate for serving `http` over HTTPS, with the certificates of its issuers, "
+        "in PEM",
     ] = None
     http_key_file: Annotated[File, "the key of that certificate, unless it is in the same file"] = (
         None
@@ -203,11 +211,11 @@ class Own:
     ] = False
     dns: Annotated[
         Place,
-        "answer DNS for the services and nodes of the pool there, as 127.0.0.1:8600; only on "
-        "loopback",
+        "answer DNS queries for the pool's services and nodes at this address, such as "
+        "127.0.0.1:8600; loopback only",
     ] = None
     enable_local_script_checks: Annotated[
-        On, "allow the definition files of services to have checks that run programs"
+        On, "allow checks that run programs in service definition files"
     ] = False
     enable_script_checks: Annotated[
         On, "also allow clients of `http` to register such checks; they then need a token"
@@ -221,7 +229,7 @@ class Own:
     agent_grace: Annotated[
         int,
         Count(0, 3600, core=False),
-        "seconds for which its services keep their health after it has crashed",
+        "seconds for which the agent's services keep their health after the agent has crashed",
     ] = 10
     default_intention: Annotated[
         Allowance,
@@ -232,8 +240,8 @@ class Own:
     identity: Annotated[
         Sequence[str],
         Checked(_identity_problem, "SERVICE=USER, or none"),
-        "the only local user who may act as a service, as `db=postgres`; `none` assigns no user. "
-        "With either, only root and the agent's user can change rules and control the agent",
+        "the only local user who may act as a service, such as `db=postgres`; `none` assigns no "
+        "user. With either, only root and the agent's user can change rules and control the agent",
     ] = ()
     service_key_file: Annotated[
         File,
@@ -252,8 +260,8 @@ class Own:
     ] = ()
     raft: Annotated[
         File,
-        "a folder for a Raft engine: the agents that have one agree on the keys of `http`, "
-        "which can then be locked",
+        "a folder for a Raft engine. The agents that have one agree on the key/value data of "
+        "`http`, which makes locks possible",
     ] = None
     raft_expect: Annotated[
         int,
@@ -267,8 +275,8 @@ class Own:
     ] = "dc1"
     wan: Annotated[
         Place,
-        "be a gateway to other datacentres, and join the pool of gateways at this address, as "
-        "10.0.0.7:8302. The gateway also listens on the next higher port",
+        "act as a gateway to other datacentres, and join the pool of gateways at this address, "
+        "such as 10.0.0.7:8302. The gateway also listens on the next higher port",
     ] = None
     wan_advertise: Annotated[
         Place, "the address at which gateways reach this one, if it is not `wan`"
@@ -276,9 +284,9 @@ class Own:
     wan_join: Annotated[
         Sequence[str], Checked(seeds_problem), "gateways of other datacentres, as seeds"
     ] = ()
-    wan_key_file: Annotated[File, "a file with the key of all gateways; needed beyond loopback"] = (
-        None
-    )
+    wan_key_file: Annotated[
+        File, "a file with the key that all gateways share; required unless `wan` is on loopback"
+    ] = None
     leave_on_terminate: Annotated[
         On, "leave the pool at SIGTERM; if off, the others mark this member as failed", RELOADS
     ] = True

@@ -266,8 +266,8 @@ class Memberlist:
 
         async def __aenter__(self) -> None:
             raise TypeError(
-                "this node is one of gossip.blocking: write `with`; on asyncio use the class of "
-                "this name in gossip"
+                "this node is from gossip.blocking: write `with`; on asyncio use the class of the "
+                "same name in gossip"
             )
 
         async def __aexit__(self, *_: object) -> None: ...

@@ -72,13 +72,13 @@ class Fault:
 class Type(Enum):
     """What a field holds. Its value says so in an error."""
 
-    TEXT = "a text"
+    TEXT = "a string"
     NUMBER = "a whole number"
     SWITCH = "true or false"
     SECONDS = "a duration, as 10s"
-    TEXTS = "a list of texts"
-    PAIRS = "an object of texts"
-    LISTS = 'an object of lists of texts, as {"Accept": ["text/html"]}'
+    TEXTS = "a list of strings"
+    PAIRS = "an object of strings"
+    LISTS = 'an object of lists of strings, as {"Accept": ["text/html"]}'
     OBJECT = "an object"
     ANY = "anything"
 

@@ -150,7 +150,7 @@ def _kind(
     try:
         if found["args"] and not scripts:
             switch = "local_script" if dialect is Dialect.FILE else "script"
-            raise ArgumentError(f"checks may run no programs here: see enable_{switch}_checks")
+            raise ArgumentError(f"checks may not run programs here: see enable_{switch}_checks")
         kind = _made(found)
         check_kind(kind)
     except ArgumentError as error:
@@ -200,7 +200,7 @@ def _made(found: dict[str, Any]) -> Kind:
     if not any(found.get(name.lower()) for name in _PLACES):
         raise ArgumentError(f"a check needs {', '.join(_PLACES)}, TTL, PID, or AliasService")
     if "interval" not in found:
-        raise ArgumentError("a check that looks again and again needs an Interval, as 10s")
+        raise ArgumentError("a periodic check needs an Interval, such as 10s")
     common["interval"] = max(found["interval"], INTERVAL_MIN)
     if found.get("timeout", 0) > 0:
         common["timeout"] = found["timeout"]

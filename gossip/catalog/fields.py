@@ -8,10 +8,10 @@ _NO_TOKEN = "an agent has one token, which comes with the request"
 _NO_ENVOY = "it is for Envoy, which cannot be used"
 _BY_GATEWAYS = "calls to other datacentres always pass the gateways"
 _NO_PARTS = {"the pool is not divided into parts": "Namespace Partition PeerName"}
-_MEASURED = "nodes measure how far others are"
+_MEASURED = "nodes measure their distances themselves"
 _ECHOED = "CreateIndex ModifyIndex ContentHash"  # clients send back what they were answered
 _OF_SERVICES = {
-    "only who registers a service changes its tags": "EnableTagOverride",
+    "only the agent that registers a service changes its tags": "EnableTagOverride",
     _MEASURED: "Locality",
 }
 _NOT_OF_SERVICES = {
@@ -105,7 +105,10 @@ _WRITTEN_SERVICE = block(
     },
     objects={"Weights": WEIGHTS},
     idle=_OF_SERVICES,
-    missing={"only an agent registers who takes calls": "Kind Proxy Connect", **_NOT_OF_SERVICES},
+    missing={
+        "only an agent can register a service that accepts calls": "Kind Proxy Connect",
+        **_NOT_OF_SERVICES,
+    },
 )
 _WRITTEN_CHECK = block(
     {
@@ -113,7 +116,7 @@ _WRITTEN_CHECK = block(
         Type.ANY: f"{_ECHOED} ServiceName ServiceTags Type",
     },
     idle={
-        "who registers such a check also reports its status": "Definition Interval Timeout",
+        "whoever registers such a check also reports its status": "Definition Interval Timeout",
         _NO_ENVOY: "ExposedPort",
     },
     missing=_NO_PARTS,

@@ -254,7 +254,7 @@ class Finding:
     def _wake(self, catalog: Catalog) -> None:
         for owner in catalog.misfits.keys() - self._told_misfits:
             self._told_misfits.add(owner)
-            text = "records of %s are no services or checks, and are left out: %s"
+            text = "records of %s are not services or checks, and are left out: %s"
             _log.warning(text, printable(owner), printable(catalog.misfits[owner]))
         if catalog.touched:
             touched, catalog.touched = catalog.touched, set()

@@ -152,4 +152,4 @@ def _read(body: bytes, told: dict[str, str]) -> str:
         return STATUSES[0]
     if len(message) == 2 and message[0] == 8 and message[1] < len(STATUSES):
         return STATUSES[message[1]]
-    return "an answer that is not of the health protocol"
+    return "an answer that does not follow the health protocol"

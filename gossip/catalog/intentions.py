@@ -194,7 +194,9 @@ def _names(key: str) -> tuple[str, str]:
 def _key(source: str, destination: str) -> str:
     for name in (source, destination):
         if not isinstance(name, str) or not 0 < len(name) <= NAME_LETTERS_MAX:
-            text = f"the name of a service has 1 to {NAME_LETTERS_MAX} letters, not {name!r:.100}"
+            text = (
+                f"the name of a service has 1 to {NAME_LETTERS_MAX} characters, not {name!r:.100}"
+            )
             raise gossip.ArgumentError(text)
     parts = (quote(name, safe="*", errors="surrogateescape") for name in (source, destination))
     return INTENTION + "/".join(parts)

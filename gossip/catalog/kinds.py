@@ -239,7 +239,7 @@ Kind = TTL | PID | TCP | UDP | HTTP | GRPC | H2Ping | Script | Alias | Maintenan
 def check_kind(kind: object) -> None:
     """Raises ArgumentError where a check cannot be run."""
     if not isinstance(kind, Kind):
-        text = "a check is one of gossip.catalog, as TTL(10) or TCP('127.0.0.1:5432')"
+        text = "a check must be one from gossip.catalog, such as TTL(10) or TCP('127.0.0.1:5432')"
         raise ArgumentError(f"{text}, not {kind!r}")
     if kind.status not in list(Health):
         raise ArgumentError(f"a status is passing, warning or critical, not {kind.status!r}")
@@ -258,7 +258,9 @@ def check_kind(kind: object) -> None:
             _check_place(address)
         case HTTP(url):
             if not (isinstance(url, str) and url.startswith(("http://", "https://"))):
-                raise ArgumentError(f"the page to check begins with http:// or https://: {url!r}")
+                raise ArgumentError(
+                    f"the URL to check must begin with http:// or https://: {url!r}"
+                )
         case Script(args):
             _check_arguments(args)
         case Alias(service, node=node):
@@ -280,7 +282,9 @@ def _check_looked(kind: Looked) -> None:
         kind.failures_before_warning or 0,
     ):
         if not (type(count) is int and 0 <= count < 1 << 31):
-            text = "successes and failures before a status are whole numbers"
+            text = (
+                "the numbers of successes and failures before a status change must be whole numbers"
+            )
             raise ArgumentError(f"{text}, not {count!r}")
     for used, package in ((HTTP, "aiohttp"), (GRPC, "h2"), (H2Ping, "h2")):
         if isinstance(kind, used) and not _is_installed(package):
@@ -294,17 +298,24 @@ def _check_arguments(args: object) -> None:
         or not isinstance(args, Sequence)
         or not (args and all(isinstance(each, str) and "\0" not in each for each in args))
     ):
-        text = 'a script is a list of a program and its arguments, as ["/usr/bin/check", "-v"]'
+        text = (
+            'a script must be a list of a program and its arguments, such as ["/usr/bin/check", '
+            '"-v"]'
+        )
         raise ArgumentError(f"{text}, not {args!r}")
     if sum(map(len, args)) > ARGUMENTS_BYTES_MAX:
-        raise ArgumentError(f"the arguments of a script have at most {ARGUMENTS_BYTES_MAX} letters")
+        raise ArgumentError(
+            f"the arguments of a script have at most {ARGUMENTS_BYTES_MAX} characters"
+        )
 
 
 def _check_seconds(what: str, seconds: object) -> None:
     if isinstance(seconds, bool) or not (
         isinstance(seconds, int | float) and 0 < seconds <= SECONDS_MAX
     ):
-        raise ArgumentError(f"the {what} of a check is a number of seconds above 0: {seconds!r}")
+        raise ArgumentError(
+            f"the {what} of a check must be a number of seconds above 0: {seconds!r}"
+        )
 
 
 def _check_place(place: object) -> None:
@@ -313,4 +324,4 @@ def _check_place(place: object) -> None:
     except ValueError as error:
         raise ArgumentError(f"the address to check: {error}") from None
     if not port:
-        raise ArgumentError(f"the address to check is host:port, not {place!r}")
+        raise ArgumentError(f"the address to check must be host:port, not {place!r}")

@@ -25,7 +25,7 @@ def coded(value: bytes, flags: int = 0) -> bytes:
     try:
         return _FLAGS.pack(flags) + value
     except struct.error:
-        raise ValueError("flags is a number of 64 bits") from None
+        raise ValueError("flags must be a 64-bit number") from None
 
 
 def decoded(data: bytes) -> tuple[bytes, int]:
@@ -82,7 +82,7 @@ class KV(MutableMapping[str, bytes]):
                 f"the agents with --raft have these keys: open a group with tag={GROUP_TAG!r}"
             )
         if not key:
-            raise gossip.ArgumentError("a key has at least one letter")
+            raise gossip.ArgumentError("a key must not be empty")
         data = checked_payload(value)
         if len(data) > VALUE_BYTES_MAX:
             raise gossip.ArgumentError(

@@ -16,7 +16,7 @@ def open_process(pid: int) -> int:
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     if sys.platform != "linux":
-        raise OSError(errno.ENOSYS, "this system has no descriptors of processes")
+        raise OSError(errno.ENOSYS, "this system does not support process file descriptors")
     # A Python that was built for old Linux, as conda-forge's, lacks the function.
     descriptor = int(ctypes.CDLL(None, use_errno=True).syscall(_PIDFD_OPEN, pid, 0))
     if descriptor < 0:

@@ -73,7 +73,7 @@ class Readiness:
             return True
         if self._clock() < self._alone_at:
             return False
-        text = "nobody has answered for %.0f s: services are answered without others"
+        text = "no member has answered for %.0f s: answering for services without the other members"
         _log.warning(text, self._patience)
         return True
 

@@ -323,7 +323,7 @@ def _proxy(given: dict[str, Any]) -> dict[str, Any]:
         try:
             json.dumps(given, allow_nan=False, ensure_ascii=False).encode()
         except (ValueError, RecursionError):
-            raise Misfit("Proxy has what JSON cannot say") from None
+            raise Misfit("Proxy has a value that JSON cannot represent") from None
     return given
 
 
@@ -341,9 +341,9 @@ def _read(value: bytes) -> dict[str, Any]:
     try:
         body = json.loads(value)
     except (ValueError, RecursionError):
-        raise Misfit("it is no JSON") from None
+        raise Misfit("it is not JSON") from None
     if not isinstance(body, dict):
-        raise Misfit("it is no JSON object")
+        raise Misfit("it is not a JSON object")
     return body
 
 
@@ -380,4 +380,4 @@ def _text(value: object) -> str:
             return value
         except UnicodeEncodeError:
             pass
-    raise Misfit(f"{value!r} is no text")
+    raise Misfit(f"{value!r} is not a string")

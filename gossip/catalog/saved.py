@@ -104,7 +104,10 @@ class Folder:
 
     def _tell(self, what: str, error: OSError) -> None:
         if not self._told:
-            text = "%s cannot be written: after a restart the registration of %s will be old: %s"
+            text = (
+                "%s cannot be written: after a restart the registration of %s will be out of "
+                "date: %s"
+            )
             _log.error(text, self._path, printable(what), error.strerror)
         self._told = self.failing = True
 

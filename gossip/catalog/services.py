@@ -185,9 +185,9 @@ class Services(Finding, Closing):
         kinds = [check] if isinstance(check, Kind) else list(check)
         id = id or name
         if isinstance(tags, str):
-            raise gossip.ArgumentError(f"tags are a list of texts, not {tags!r}")
+            raise gossip.ArgumentError(f"tags must be a list of strings, not {tags!r}")
         if not isinstance(id, str):
-            raise gossip.ArgumentError(f"the id of a service is a text, not {id!r}")
+            raise gossip.ArgumentError(f"the id of a service must be a string, not {id!r}")
         given = name, id, port, address, tuple(tags), dict(meta or {}), weights
         service = Service(*given, (), self._grace, kind, dict(proxy or {}), native)
         made = self._made(service, kinds)
@@ -308,7 +308,7 @@ class Services(Finding, Closing):
             id = of_service.check_ids[0]
         self._known_check(id)
         if not isinstance(self._running[id].kind, TTL):
-            text = f"check {id!r} has no TTL: this node finds out by itself how the service is"
+            text = f"check {id!r} has no TTL: this node runs the check itself"
             raise gossip.ArgumentError(text)
         try:
             health = Health(status)
@@ -343,7 +343,7 @@ class Services(Finding, Closing):
             status, output = kind.status, ""
             before = self._checks.get(id)
             if before is not None and before.service_id != of_service:
-                raise gossip.ArgumentError(f"check {id!r} exists, and is of another service")
+                raise gossip.ArgumentError(f"check {id!r} exists, and belongs to another service")
             if before is not None and before.type == Maintenance.type != kind.type:
                 raise gossip.ArgumentError(f"check {id!r} stays until the maintenance ends")
             if before is not None and before.type == kind.type != "pid":
@@ -447,7 +447,10 @@ class Services(Finding, Closing):
         """Removes the record of a service that would seem to pass, until there is room."""
         self.node.state.pop(SERVICE + id, None)
         if id not in self._hidden:
-            text = "no node finds service %s, as there is no room for its health: delete records"
+            text = (
+                "service %s is hidden from all nodes, because there is no room for its health "
+                "record: delete records"
+            )
             _log.error(text, printable(id))
             if not self._hidden:
                 asyncio.get_running_loop().call_later(ROOM_SECONDS, self._show)

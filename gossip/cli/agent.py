@@ -149,9 +149,9 @@ def _ignored(name: str) -> click.Option:
 )
 @options.label
 @click.option("--meta", default="", help="Metadata for all members to see, up to 512 bytes.")
-@click.option("--json", is_flag=True, help="Print one JSON object a line.")
+@click.option("--json", is_flag=True, help="Print one JSON object per line.")
 @click.option("--trace", "trace_file", type=click.Path(), help="Write every packet to this file.")
-@click.option("--trace-payloads", is_flag=True, help="Include what applications send in the trace.")
+@click.option("--trace-payloads", is_flag=True, help="Include application payloads in the trace.")
 @click.option(
     "--config-file",
     type=click.Path(),
@@ -194,7 +194,7 @@ def _ignored(name: str) -> click.Option:
     *("--event-handler", "event_handlers"),
     multiple=True,
     metavar="[EVENT,...=]COMMAND",
-    help="Run this when something happens, as member-join,user:deploy=handler.sh; may be repeated.",
+    help="Run this command on events, such as member-join,user:deploy=handler.sh; may be repeated.",
 )
 @setting("handler_timeout", "SECONDS")
 @setting("data_dir", "PATH")
@@ -224,21 +224,21 @@ def command(
     **given: Any,
 ) -> None:
     """Run a member of a pool, and print what happens in it. SIGTERM, SIGINT and SIGHUP make it
-    leave; a second signal ends it at once.
+    leave; a second signal stops it at once.
 
-    Two of them on one machine are a pool:
+    Two agents on one machine form a pool:
 
     \b
       gossip agent --name a
       gossip agent --name b
 
-    It is a gossip.Node, a member of a Serf pool. In a pool of bare memberlist members, as that of
-    Alertmanager, it is one of them; so it is with --meta.
+    The agent is a gossip.Node, a member of a Serf pool. It runs as a bare memberlist member instead
+    if you give --meta, or if its pool consists of such members, as Alertmanager's does.
 
     Options that are not given are taken from the environment (GOSSIP_NAME, GOSSIP_BIND,
     GOSSIP_SEEDS, GOSSIP_KEY, GOSSIP_KEY_FILE, ...), and then from the files of --config-file and
-    --config-dir. With such files SIGHUP does not end the agent: it reads them again. With
-    --log-file it opens that anew.
+    --config-dir. With such files, SIGHUP reloads them instead of stopping the agent. With
+    --log-file, SIGHUP reopens the log.
 
     Every setting of docs/settings.md is an option (--probe-interval 2), a variable
     (GOSSIP_PROBE_INTERVAL) and a key in files (probe_interval = 2).
@@ -255,7 +255,7 @@ def command(
         for seeds in flags.get(name, ()):
             if "," in seeds:
                 apart = " ".join(f"{option_of(name)} {seed.strip()}" for seed in seeds.split(","))
-                raise gossip.ConfigError({name: f"give one seed each time: {apart}"})
+                raise gossip.ConfigError({name: f"give one seed per option: {apart}"})
     if "tags" in flags:
         try:
             flags["tags"] = dict(map(tag_in, flags["tags"]))

@@ -59,7 +59,7 @@ def pattern(text: str) -> re.Pattern[str]:
     try:
         return re.compile(text)
     except re.error as error:
-        raise click.UsageError(f"{text!r} is no regular expression: {error}") from None
+        raise click.UsageError(f"{text!r} is not a regular expression: {error}") from None
 
 
 def last_words(error: GossipError, address: str) -> str:

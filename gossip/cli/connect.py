@@ -74,40 +74,58 @@ _LOCAL, _LISTENING = Parsed("[IP:]PORT", _local), Parsed("IP[:PORT]", _listening
     "upstreams",
     multiple=True,
     type=Parsed("NAME[.DC]:[IP:]PORT", _upstream),
-    help="Make another service a port of 127.0.0.1. Repeatable.",
+    help="Make another service available at a port of 127.0.0.1. Repeatable.",
 )
-@click.option("--local", type=_LOCAL, help="Take calls for SERVICE, which listens here.")
+@click.option(
+    "--local", type=_LOCAL, help="Accept calls for SERVICE, which listens at this address."
+)
 @click.option(
     "--listen",
     type=_LISTENING,
-    help="Where other machines call; by default a free port at the agent's address.",
+    help="The address that other machines call; by default a free port at the agent's address.",
 )
-@click.option("--weight", type=click.IntRange(1, 65535), help="Its share of the calls; default 1.")
-@click.option("--proxy-protocol", is_flag=True, help="Tell SERVICE who calls, by PROXY protocol 2.")
+@click.option(
+    "--weight", type=click.IntRange(1, 65535), help="This instance's share of the calls; default 1."
+)
+@click.option(
+    "--proxy-protocol",
+    is_flag=True,
+    help="Pass the caller's identity to SERVICE, using PROXY protocol 2.",
+)
 @click.option(
     "--user",
     "users",
     multiple=True,
     metavar="NAME",
-    help="Who may use the ports of --upstream, beside root and you; '*' is everybody. Repeatable.",
+    help="A user who may use the ports of --upstream, besides root and you; '*' allows everybody. "
+    "Repeatable.",
 )
-@click.option("--gateway", is_flag=True, help="Pass calls on between networks and datacentres.")
-@click.option("--wan", type=_LISTENING, help="Where the gateway takes calls of other datacentres.")
+@click.option("--gateway", is_flag=True, help="Forward calls between networks and datacentres.")
+@click.option(
+    "--wan",
+    type=_LISTENING,
+    help="The address at which the gateway accepts calls from other datacentres.",
+)
 @click.option(
     "--wan-advertise",
     type=Parsed("IP:PORT", _local),
-    help="Where they reach --wan, if that is behind NAT.",
+    help="The address at which other datacentres reach --wan, if it is behind NAT.",
 )
 @click.option(
     "--allow-network",
     "networks",
     multiple=True,
     type=Parsed("CIDR", ip_network),
-    help="Where the gateway may call beside live members, such as the pods' network. Repeatable.",
+    help="A network that the gateway may call in addition to live members, such as the pods' "
+    "network. Repeatable.",
 )
 @click.option("--http", default=DEFAULT_URL, show_default=True, metavar="URL", help="The agent.")
-@click.option("--token-file", type=click.Path(), help="File with the token of the agent's HTTP.")
-@click.option("--ca-file", type=click.Path(), help="The authority of an agent that serves HTTPS.")
+@click.option(
+    "--token-file", type=click.Path(), help="File with the token for the agent's HTTP API."
+)
+@click.option(
+    "--ca-file", type=click.Path(), help="The CA certificate for an agent that serves HTTPS."
+)
 @click.option(
     "--wait",
     type=click.FloatRange(0),
@@ -127,8 +145,8 @@ def command(
       gossip connect web --upstream db:5432 -- python job.py
       gossip connect --gateway --wan 10.9.0.1:8443
 
-    PROGRAM starts when every upstream answers. The command hands signals on to it, ends with it,
-    and returns its exit code.
+    PROGRAM starts when every upstream answers. This command forwards signals to it, exits when it
+    exits, and returns its exit code.
     """
     _check(given)
     agent = Agent(http, token_file, ca_file)
@@ -154,7 +172,9 @@ def _check(given: dict[str, Any]) -> None:
     """Raises UsageError for options that do not fit together."""
     if given["gateway"]:
         if any(given[name] for name in _OF_PROXIES):
-            raise click.UsageError("a gateway is no service: start a second `gossip connect`")
+            raise click.UsageError(
+                "a gateway cannot also be a service: start a second `gossip connect`"
+            )
         if given["wan_advertise"] and not given["wan"]:
             raise click.UsageError("--wan-advertise needs --wan")
         if (

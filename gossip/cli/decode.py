@@ -51,10 +51,10 @@ class Receiver:
 def command(
     context: click.Context, file: str, key: str | None, key_file: str | None, label: str
 ) -> None:
-    """Decode the packets of a file, or of standard input, to one JSON object a line.
+    """Decode the packets of a file, or of standard input, to one JSON object per line.
 
-    A packet is a line in hexadecimal, or a dump of several lines: of tcpdump, Wireshark, xxd or
-    hexdump. This shows what a running pool says:
+    A packet is a line in hexadecimal, or a multi-line dump from tcpdump, Wireshark, xxd or hexdump.
+    To see the traffic of a running pool:
 
     \b
       tcpdump -l -x udp port 7946 | gossip decode --key-file gossip.key
@@ -69,7 +69,7 @@ def command(
     faults, advised = 0, bool(receiver.keys)
     with click.open_file(file, encoding="utf-8-sig", errors="surrogateescape") as lines:
         if lines.isatty():
-            click.echo("Waiting for packets in hexadecimal, one a line; Ctrl-D ends.", err=True)
+            click.echo("Waiting for packets in hexadecimal, one per line; Ctrl-D ends.", err=True)
         for entry in read(lines):
             try:
                 packet = decode(entry, receiver)

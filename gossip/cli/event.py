@@ -17,7 +17,7 @@ from gossip.cli.output import Output, output
     "--coalesce/--no-coalesce",
     default=True,
     show_default=True,
-    help="A newer event of this name may replace it.",
+    help="Allow a newer event of the same name to replace this one.",
 )
 @options.rpc
 @output

@@ -13,12 +13,12 @@ from gossip.rpc import Client
 
 @click.command("force-leave")
 @click.argument("name")
-@click.option("--prune", is_flag=True, help="All members also forget it at once.")
+@click.option("--prune", is_flag=True, help="Also remove it from all member lists at once.")
 @options.rpc
 @output
 @click.pass_context
 def command(context: click.Context, rpc: options.Rpc, out: Output, name: str, prune: bool) -> None:
-    """Mark a failed member as left, so that nobody tries to reach it any more.
+    """Mark a failed member as left, so that the others stop trying to reach it.
 
     If the member is alive, it stays, and the exit code is 1.
     """
@@ -34,7 +34,7 @@ def command(context: click.Context, rpc: options.Rpc, out: Output, name: str, pr
     if out.as_json:
         out.json({"name": name, "alive": alive, "pruned": prune and not alive})
     elif alive:
-        out.line(f"{name} is alive: it will say so, and stay; stop its agent first")
+        out.line(f"{name} is alive: it will refute this and stay; stop its agent first")
     else:
         out.line(f"{name} has left" + (", and is erased" if prune else ""))
     if alive:

@@ -22,8 +22,9 @@ Sections = dict[str, dict[str, str]]
 def command(rpc: options.Rpc, out: Output) -> None:
     """Print the agent's address, its health, and the length of its queues.
 
-    In JSON: what Serf's agent says, and every counter under "gossip". Exit 1 if the agent has not
-    heard from its pool yet, or cannot: so it serves as a readiness probe.
+    The JSON output has the fields of Serf's agent, and every counter under "gossip". Exit 1 if the
+    agent has not heard from its pool yet or cannot reach it, so you can use this as a readiness
+    probe.
     """
 
     async def work(client: Client) -> tuple[Sections, dict[str, Any] | None]:
@@ -38,8 +39,8 @@ def command(rpc: options.Rpc, out: Output) -> None:
             out.line(line)
     if details is not None and not details.get("ready", True):
         raise click.ClickException(
-            "the agent has not heard from its pool. If it is the first one, it goes on alone after "
-            "half a minute; if not, see gossip doctor"
+            "the agent has not heard from its pool. If it is the first one, it continues alone "
+            "after half a minute; if not, see gossip doctor"
         )
 
 

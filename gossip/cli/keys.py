@@ -20,7 +20,7 @@ from gossip.rpc import Client
 ACTIONS = ("install", "use", "remove", "rotate")
 DONE = {
     "install": "every member has {}",
-    "use": "every member seals with {}",
+    "use": "every member encrypts with {}",
     "remove": "no member has {} any more",
 }
 
@@ -34,7 +34,9 @@ def fingerprint(key: str) -> str:
 @click.command("keys")
 @click.argument("action", required=False, type=click.Choice(ACTIONS))
 @click.argument("key", required=False, metavar="[FILE | - | FINGERPRINT]")
-@click.option("--show-keys", is_flag=True, help="The keys themselves, not their fingerprints.")
+@click.option(
+    "--show-keys", is_flag=True, help="Show the keys themselves instead of their fingerprints."
+)
 @options.rpc
 @output
 def command(
@@ -42,7 +44,8 @@ def command(
 ) -> None:
     """List the keys of the pool, or change them on every member.
 
-    KEY is a file that holds it, - for standard input, or the fingerprint of one that the pool has.
+    Give the key as a file, as - for standard input, or as the fingerprint of a key that the pool
+    has.
 
     \b
       install  every member can decrypt with it
@@ -50,7 +53,7 @@ def command(
       remove   every member forgets it
       rotate   install, use, and remove all others
 
-    Members that read their key from a file need the new one there, too, before they start again.
+    Members that read their key from a file need the new key in that file before they restart.
     """
 
     def shown(each: str) -> str:
@@ -120,7 +123,7 @@ async def show(client: Client, out: Output, shown: Callable[[str], str]) -> None
         return
     headings, rows = ["FINGERPRINT", "HELD BY"], []
     if used is not None:
-        headings.append("SEALS WITH IT")
+        headings.append("ENCRYPTS WITH IT")
     for key, count in held.items():
         seals = [] if used is None else [f"{used.get(key, 0)}/{nodes}"]
         rows.append([shown(key), f"{count}/{nodes}", *seals])

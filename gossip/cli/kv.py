@@ -18,14 +18,14 @@ from gossip.rpc import Client
 
 @click.group("kv")
 def command() -> None:
-    """Read and change the keys and values of the pool. Each of these asks the agent here."""
+    """Read and change the keys and values of the pool. Each subcommand talks to the local agent."""
 
 
 @command.command("get")
 @click.argument("key")
 @options.rpc
 def get(rpc: options.Rpc, key: str) -> None:
-    """Print the value of a key as it is; exit 1 if there is none."""
+    """Print the raw value of a key; exit 1 if the key does not exist."""
     found = ask(rpc, lambda client: client.ask("kv-get", key=key))
     if not found:
         raise click.ClickException(f"there is no key {key!r}")
@@ -45,7 +45,7 @@ def put(rpc: options.Rpc, key: str, value: str) -> None:
 
 @command.command("delete")
 @click.argument("key")
-@click.option("--recurse", is_flag=True, help="Delete all keys that begin so.")
+@click.option("--recurse", is_flag=True, help="Delete all keys that begin with KEY.")
 @options.rpc
 def delete(rpc: options.Rpc, key: str, recurse: bool) -> None:
     """Delete a key."""
@@ -57,7 +57,7 @@ def delete(rpc: options.Rpc, key: str, recurse: bool) -> None:
 @options.rpc
 @output
 def list_(rpc: options.Rpc, out: Output, prefix: str) -> None:
-    """Print the names of all keys that begin so."""
+    """Print the names of all keys that begin with PREFIX."""
     found = [
         row["key"] for row in ask(rpc, lambda client: client.ask("kv-get", key=prefix, tree=True))
     ]
@@ -72,17 +72,17 @@ def list_(rpc: options.Rpc, out: Output, prefix: str) -> None:
 @click.argument("prefix", default="")
 @options.rpc
 def export(rpc: options.Rpc, prefix: str) -> None:
-    """Print all keys that begin so, in the JSON of `consul kv export`."""
+    """Print all keys that begin with PREFIX, in the JSON format of `consul kv export`."""
     found = ask(rpc, lambda client: client.ask("kv-get", key=prefix, tree=True))
     click.echo(json.dumps(found, indent=2))
 
 
-@command.command("import", short_help="Write what `export` has printed.")
+@command.command("import", short_help="Import the output of `export`.")
 @click.argument("file", type=click.File("rb"))
 @options.rpc
 @output
 def import_(rpc: options.Rpc, out: Output, file: Any) -> None:
-    """Write what `gossip kv export` or `consul kv export` has printed; `-` is standard input."""
+    """Import the output of `gossip kv export` or `consul kv export`; `-` is standard input."""
     try:
         rows = [
             {"key": str(row["key"]), "value": str(row["value"]), "flags": int(row.get("flags", 0))}

@@ -14,7 +14,7 @@ from gossip.rpc import Client
 @options.rpc
 @output
 def command(rpc: options.Rpc, out: Output) -> None:
-    """Make the agent leave its pool and end."""
+    """Make the agent leave its pool and exit."""
 
     async def work(client: Client) -> str:
         name = (await client.stats())["agent"]["name"]

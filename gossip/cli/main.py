@@ -24,22 +24,22 @@ from gossip.errors import ConfigError, GossipError
 
 COMMANDS = {
     "demo": ("gossip.cli.demo", "Run a real cluster on this machine and watch it."),
-    "agent": ("gossip.cli.agent", "Be a member of a pool and print what happens in it."),
+    "agent": ("gossip.cli.agent", "Run a member of a pool and print what happens in it."),
     "validate": ("gossip.cli.validate", "Check the configuration files of an agent."),
     "connect": ("gossip.cli.connect", "Connect a service with others by mutual TLS."),
     "keygen": ("gossip.cli.keygen", "Print a random key for a pool."),
     "decode": ("gossip.cli.decode", "Decode packets to JSON."),
-    "recover": ("gossip.cli.recover", "Bring keys back when most machines with --raft are lost."),
+    "recover": ("gossip.cli.recover", "Recover keys after losing most machines with --raft."),
     # These ask a running agent.
     "members": ("gossip.cli.members", "List the members of the pool."),
     "services": ("gossip.cli.services", "List the services of the pool."),
     "kv": ("gossip.cli.kv", "Read and change keys and values."),
     "maint": ("gossip.cli.maint", "Take services out of use for a while."),
-    "why": ("gossip.cli.why", "Say what happened to a member."),
-    "doctor": ("gossip.cli.doctor", "Find what is wrong, and what mends it."),
+    "why": ("gossip.cli.why", "Explain what happened to a member."),
+    "doctor": ("gossip.cli.doctor", "Find what is wrong, and how to fix it."),
     "top": ("gossip.cli.top", "Watch the pool live."),
     "join": ("gossip.cli.join", "Make the agent join other nodes."),
-    "leave": ("gossip.cli.leave", "Make the agent leave its pool and end."),
+    "leave": ("gossip.cli.leave", "Make the agent leave its pool and exit."),
     "force-leave": ("gossip.cli.force_leave", "Mark a failed member as left."),
     "event": ("gossip.cli.event", "Send a user event to every member."),
     "query": ("gossip.cli.query", "Ask members a question."),
@@ -145,4 +145,4 @@ def _show_version(context: click.Context, _: click.Parameter, wanted: bool) -> N
     help="Show the version and exit.",
 )
 def main() -> None:
-    """Gossip membership on the wire of HashiCorp memberlist and Serf."""
+    """Gossip membership, wire-compatible with HashiCorp memberlist and Serf."""

@@ -11,10 +11,10 @@ from gossip.cli.asking import ask
 @click.command("maint")
 @click.argument("state", type=click.Choice(["on", "off"]))
 @click.argument("id", default="", metavar="[SERVICE_ID]")
-@click.option("--reason", default="", help="For people, who see it with the service.")
+@click.option("--reason", default="", help="A note for people, shown with the service.")
 @options.rpc
 def command(rpc: options.Rpc, state: str, id: str, reason: str) -> None:
-    """Take a service of this agent out of use, or all of them, until it is switched off again.
+    """Take one or all services of this agent out of use, until you switch maintenance off.
 
     \b
       gossip maint on web --reason 'new disk'

@@ -31,7 +31,9 @@ ORDER = ("failed", "suspect", "silent", "leaving", "alive", "left")
     "--tag", multiple=True, metavar="NAME=PATTERN", help="Only members whose tag matches."
 )
 @click.option(
-    "--seed", metavar="HOST[:PORT]", help="Without an agent: ask a node there, and join nothing."
+    "--seed",
+    metavar="HOST[:PORT]",
+    help="Without an agent: ask the node at this address, without joining its pool.",
 )
 @options.key_file
 @options.label
@@ -53,7 +55,7 @@ def command(
       gossip members --status failed --tag role=db --name 'db-.*'
       gossip members --seed 10.0.0.5 --key-file gossip.key
 
-    --key-file and --label belong to --seed.
+    --key-file and --label apply only to --seed.
     """
     named = pattern(name) if name else None
     tags = {each: pattern(text) for each, text in pairs(tag).items()}
@@ -124,4 +126,4 @@ def summary(rows: Sequence[PoolMember], *, whole: bool) -> str:
     counts = Counter(status_of(row.member) for row in rows)
     by_status = ", ".join(f"{count} {status}" for status, count in sorted(counts.items()))
     text = counted(len(rows), "member") + (f": {by_status}" if by_status else "")
-    return text if whole else f"{text}. A serf agent knows no suspects and no times"
+    return text if whole else f"{text}. A serf agent does not report suspects or times"

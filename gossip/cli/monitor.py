@@ -28,14 +28,16 @@ LEVELS = ("debug", "info", "warn", "err")
 
 @click.command("monitor")
 @click.option("--events", "wanted", default="", metavar="user,query:up", help="Only these events.")
-@click.option("--level", type=click.Choice(LEVELS), help="The agent's log as well, from there on.")
+@click.option(
+    "--level", type=click.Choice(LEVELS), help="Also print the agent's log, from this level up."
+)
 @options.rpc
 @output
 def command(rpc: options.Rpc, out: Output, wanted: str, level: str | None) -> None:
     """Print what happens in the pool, until Ctrl-C.
 
-    --events takes what Serf's handlers take: member-join, member-leave, member-failed,
-    member-update, member-reap, user, query, user:NAME, query:NAME.
+    --events takes the same filters as Serf's event handlers: member-join, member-leave,
+    member-failed, member-update, member-reap, user, query, user:NAME, query:NAME.
     """
 
     async def work(client: Client) -> None:

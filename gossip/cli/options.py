@@ -50,11 +50,11 @@ def rpc(command: Callable[..., Any]) -> Callable[..., Any]:
         envvar=["GOSSIP_RPC_ADDR", "SERF_RPC_ADDR"],
         default="127.0.0.1:7373",
         show_default=True,
-        help="Address of the agent's RPC; else GOSSIP_RPC_ADDR.",
+        help="Address of the agent's RPC; or set GOSSIP_RPC_ADDR.",
     )
     auth = click.option(
         "--rpc-auth-file",
         type=click.Path(exists=True, dir_okay=False),
-        help="File with the key of the agent's RPC; else GOSSIP_RPC_AUTH.",
+        help="File with the key of the agent's RPC; or set GOSSIP_RPC_AUTH.",
     )
     return address(auth(called))

@@ -35,18 +35,18 @@ class Seconds(click.FloatRange):
 @click.option(
     "--tag", multiple=True, metavar="NAME=PATTERN", help="Ask only members whose tag matches."
 )
-@click.option("--no-ack", is_flag=True, help="Do not ask who got it.")
+@click.option("--no-ack", is_flag=True, help="Do not ask members to acknowledge the query.")
 @click.option(
     "--relay-factor",
     type=click.IntRange(0, 255),
     default=0,
-    help="Other members that pass each answer on as well.",
+    help="Number of other members that also relay each answer.",
 )
 @click.option(
     "--timeout",
     type=Seconds(0, 86400, min_open=True),
     metavar="SECONDS",
-    help="Seconds in which answers count, or a duration as 500ms.",
+    help="How long to wait for answers: seconds, or a duration such as 500ms.",
 )
 @options.rpc
 @output
@@ -67,7 +67,7 @@ def command(
 
     PAYLOAD is text, or - for standard input.
 
-    In JSON each answer is a line, and the last one counts them.
+    In JSON each answer is a line, and the last line has the totals.
     """
     data, tags, begun = payload_given(payload), pairs(tag), time.monotonic()
 

@@ -11,21 +11,21 @@ from gossip.consensus.recovery import look
 
 @click.command("recover")
 @click.argument("folder", type=click.Path(exists=True, file_okay=False))
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @output
 def command(out: Output, folder: str, yes: bool) -> None:
-    """Make a new group of one agent that is left, with the keys and locks in its FOLDER of --raft.
+    """Make a new group from one surviving agent, with the keys and locks in its --raft FOLDER.
 
-    Only for when most of the machines are lost for good. Stop the agent first, and start it again
-    afterwards. The other agents need empty folders then, and get everything from this one.
+    Use this only if most of the machines are lost for good. Stop the agent first, and start it
+    again afterwards. The other agents then need empty folders, and get all data from this one.
     """
     found = look(folder)
     when = f" of {found.newest} UTC" if found.newest else ""
     click.echo(
-        f"{folder} is of a group with {counted(found.voters, 'voter')}. Its last change is number "
-        f"{found.index}{when}.\n"
+        f"{folder} belongs to a group with {counted(found.voters, 'voter')}. Its last change is "
+        f"number {found.index}{when}.\n"
         "WARNING: what the lost machines acknowledged after that is lost. If another folder of\n"
-        "this group is left, run this there, too, and go on where the number is highest.",
+        "this group is left, run this there, too, and use the one with the highest number.",
         err=True,
     )
     if not yes:

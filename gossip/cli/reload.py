@@ -11,5 +11,5 @@ from gossip.cli.asking import ask
 @click.command("reload")
 @options.rpc
 def command(rpc: options.Rpc) -> None:
-    """Make the agent read its configuration files again; exit 1 if they have a fault."""
+    """Make the agent read its configuration files again; exit 1 if they have an error."""
     ask(rpc, lambda client: client.ask("reload"))

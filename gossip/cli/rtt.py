@@ -14,7 +14,9 @@ from gossip.rpc import Client
 @click.command("rtt")
 @click.argument("name", required=False)
 @click.argument("other", required=False)
-@click.option("--all", "everybody", is_flag=True, help="To all members, the nearest first.")
+@click.option(
+    "--all", "everybody", is_flag=True, help="Show the times to all members, the nearest first."
+)
 @options.rpc
 @output
 def command(

@@ -19,7 +19,7 @@ from gossip.cli.output import Output, output
 @options.rpc
 @output
 def command(rpc: options.Rpc, out: Output, name: str) -> None:
-    """List the services of the pool, or the instances of one; exit 1 if there is none of that name.
+    """List the services of the pool, or the instances of one; exit 1 if NAME does not exist.
 
     \b
       gossip services

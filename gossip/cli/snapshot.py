@@ -60,33 +60,33 @@ class Place(NamedTuple):
     envvar="GOSSIP_HTTP_ADDR",
     default="127.0.0.1:8500",
     show_default=True,
-    help="Where an agent serves HTTP; else GOSSIP_HTTP_ADDR.",
+    help="The agent's HTTP address; or set GOSSIP_HTTP_ADDR.",
 )
 @click.option(
     "--http-token-file",
     type=click.Path(exists=True, dir_okay=False),
-    help="File with the token of the agent; else GOSSIP_HTTP_TOKEN.",
+    help="File with the agent's token; or set GOSSIP_HTTP_TOKEN.",
 )
 @click.option(
     "--ca-file",
     type=click.Path(exists=True, dir_okay=False),
-    help="Who signed the certificate of the agent.",
+    help="The CA certificate that signed the agent's certificate.",
 )
 @click.pass_context
 def command(
     context: click.Context, http_addr: str, http_token_file: str | None, ca_file: str | None
 ) -> None:
-    """Save what the agents of a pool share, or restore it: keys, locks, intentions, and nodes
+    """Save or restore the data that the agents of a pool share: keys, locks, intentions, and nodes
     without an agent.
 
-    An agent with --http does it while the pool runs.
+    This needs an agent with --http, and works while the pool runs.
     """
     context.obj = Place(http_addr, http_token_file, ca_file)
 
 
 @command.command("save")
 @click.argument("file", type=click.Path(dir_okay=False))
-@click.option("--stale", is_flag=True, help="Take the copy of this agent, also without a majority.")
+@click.option("--stale", is_flag=True, help="Save this agent's copy, even without a majority.")
 @output
 @click.pass_obj
 def save(place: Place, out: Output, file: str, stale: bool) -> None:
@@ -109,12 +109,12 @@ def save(place: Place, out: Output, file: str, stale: bool) -> None:
 @click.option(
     "--from-pool",
     is_flag=True,
-    help="Instead of a file: take over the keys that agents had before --raft.",
+    help="Instead of reading a file, import the keys that the agents had before --raft.",
 )
 @output
 @click.pass_obj
 def restore(place: Place, out: Output, file: str | None, from_pool: bool) -> None:
-    """Restore the snapshot in FILE. What the agents share now is replaced by it.
+    """Restore the snapshot in FILE. It replaces the data that the agents share now.
 
     --from-pool replaces nothing: a key that the group already has stays.
     """

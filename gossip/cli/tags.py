@@ -17,7 +17,7 @@ from gossip.rpc import Client
 @options.rpc
 @output
 def command(rpc: options.Rpc, out: Output, changes: Sequence[str]) -> None:
-    """Show the tags of the agent's node; `zone=b` sets one first, `old-` deletes one."""
+    """Show or change the tags of the agent's node: `zone=b` sets a tag, `old-` deletes one."""
     deleted = [each[:-1] for each in changes if each.endswith("-") and "=" not in each]
     changed = pairs(each for each in changes if "=" in each or not each.endswith("-"))
 

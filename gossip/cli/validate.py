@@ -16,14 +16,19 @@ from gossip.errors import ConfigError
 
 @click.command("validate")
 @click.argument("paths", nargs=-1, required=True, type=click.Path(exists=True, path_type=Path))
-@click.option("--enable-local-script-checks", is_flag=True, help="As the agent will have it.")
+@click.option(
+    "--enable-local-script-checks",
+    is_flag=True,
+    help="Check the files as for an agent with this option.",
+)
 @click.pass_context
 def command(
     context: click.Context, paths: tuple[Path, ...], enable_local_script_checks: bool
 ) -> None:
     """Check files for --config-file and folders for --config-dir, without starting an agent.
 
-    Exit 2 if an agent with them would not start, or would leave something out, and say what.
+    If an agent would not start with them, or would leave something out, print the reason and exit
+    2.
     """
     files = [str(path) for path in paths if not path.is_dir()]
     folders = [str(path) for path in paths if path.is_dir()]

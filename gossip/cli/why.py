@@ -24,13 +24,14 @@ from gossip.rpc import Client, Why
 def command(
     context: click.Context, rpc: options.Rpc, out: Output, name: str, called: str | None
 ) -> None:
-    """Print what happened to a member, who said so, and what is probably wrong.
+    """Print what happened to a member, who reported it, and what is probably wrong.
 
-    Exit 0 if it is alive, the agent reaches it, and nobody doubted it for an hour; else 1. A real
-    `serf agent` keeps no record: there the lines of its log are shown that name the member.
+    Exit 0 if it is alive, the agent reaches it, and no member has doubted it in the last hour;
+    otherwise exit 1. A real `serf agent` keeps no history, so its log lines that name the member
+    are shown instead.
 
-    With two names, as `gossip why web db`, print why one service cannot call the other. Exit 0 if
-    nothing is in the way.
+    With two names, as in `gossip why web db`, print why one service cannot call the other. Exit 0
+    if nothing is in the way.
     """
     if called is not None:
         context.exit(0 if why_call(rpc, out, name, called) else 1)
@@ -98,7 +99,7 @@ def is_well(why: Why, now: float) -> bool:
 def report(name: str, why: Why, now: float) -> list[str]:
     """How the member is, and a line for each thing that happened."""
     if why.member is None:
-        return [f"{name} is no member any more", *facts_of(name, why, now)]
+        return [f"{name} is no longer a member", *facts_of(name, why, now)]
     member, age = why.member.member, why.member.age
     state = f"{name} ({member.address})"
     if age is None:

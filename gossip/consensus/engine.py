@@ -25,7 +25,7 @@ LAST_WORDS = 4000
 
 INSTALL = (
     "the Raft engine is not installed: run `pip install ./engine` in a checkout of gossip-core, "
-    "which needs Go, or install the wheel gossip-raft that was built so"
+    "which needs Go, or install a gossip-raft wheel built from it"
 )
 
 Levels = {"error": logging.ERROR, "warn": logging.WARNING, "info": logging.INFO}

@@ -324,7 +324,7 @@ class Group(Closing):
     def _leaderless(self) -> str:
         if self._status.leader:
             return ""
-        return self._status.missing or "fewer than half of the voters are in touch"
+        return self._status.missing or "fewer than half of the voters are reachable"
 
     def lead(self, name: str, *, timeout: float | None = None) -> Lead:
         """Leads `name` during an `async with` block: no other process of the group leads it at that
@@ -382,8 +382,8 @@ class Group(Closing):
                 if said.get("done"):
                     return False
                 raise Unfinished(
-                    f"{said.get('by')} began {name!r} and did not end it: see how far it came, "
-                    f"then delete {key!r} from the map to run it again"
+                    f"{said.get('by')} began {name!r} and did not finish it: check how far it "
+                    f"got, then delete {key!r} from the map to run it again"
                 ) from None
             outcome = job()
             while inspect.isawaitable(outcome):  # twice if `blocking` was given an async function

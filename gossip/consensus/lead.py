@@ -140,7 +140,7 @@ class Lead:
 
     async def __aenter__(self) -> Self:
         if self._task is not None:
-            raise StateError("a lead is held once: call lead() again")
+            raise StateError("a lead can be used only once: call lead() again")
         self._task = asyncio.current_task()
         assert self._task is not None
         try:

@@ -53,7 +53,7 @@ def shortage(members: Iterable[Member], tag: str) -> str:
     left = sum(bool(peer and peer["group"] and peer["alive"]) for _, peer in found)
     if len(away) < max(left, 1):
         return ""
-    return f"{left} of {left + len(away)} agents with --raft are left: away {', '.join(away)}"
+    return f"{left} of {left + len(away)} agents with --raft are left; missing: {', '.join(away)}"
 
 
 class Servers:

@@ -74,7 +74,7 @@ def _check_names(body: dict[str, object]) -> None:
             try:
                 str(given.get(field, "")).encode()
             except UnicodeEncodeError:
-                text = f"{given[field]!a} is not text that UTF-8 can hold"
+                text = f"{given[field]!a} cannot be encoded as UTF-8"
                 raise ArgumentError(text) from None
 
 

@@ -71,7 +71,7 @@ class Session:
             try:
                 await self._renew()
             except SessionEnded:
-                self.end("the group has heard nothing of this process for too long")
+                self.end("the group has heard nothing from this process for too long")
             except GossipError:
                 continue  # the time runs on
 

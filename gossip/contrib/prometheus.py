@@ -65,13 +65,17 @@ def _gauges(stats: gossip.Stats) -> Iterator[Metric]:
     yield _labelled(GaugeMetricFamily, "members", "Members by status.", "status", members)
     queues = {"claims": core["broadcasts_queued"]}
     queues |= {name: serf.get(f"{name}_queued", 0) for name in ("intents", "events", "queries")}
-    text = "What waits to be gossiped."
+    text = "Messages waiting to be gossiped."
     yield _labelled(GaugeMetricFamily, "queue_length", text, "queue", queues)
     for name, text, value in (
-        ("members_silent", "Members that answer nobody just now.", core["members_silent"]),
+        (
+            "members_silent",
+            "Members that currently answer no other member.",
+            core["members_silent"],
+        ),
         ("health_score", "0 is healthy; higher when this node is slow.", stats.health_score),
         ("receive_buffer_bytes", "Receive buffer of the UDP socket.", stats.receive_buffer),
-        ("loop_lag_seconds", "The most that the event loop was late.", stats.loop_lag_seconds),
+        ("loop_lag_seconds", "The longest delay of the event loop.", stats.loop_lag_seconds),
     ):
         yield GaugeMetricFamily(f"gossip_{name}", text, value)
 
@@ -90,7 +94,7 @@ def _counters(stats: gossip.Stats) -> Iterator[Metric]:
     sizes = {"received": stats.bytes_received, "sent": stats.bytes_sent}
     for name, text, label, values in (
         ("member_events", "What happened to members.", "event", events),
-        ("probes", "Probes by what came of them.", "result", probes),
+        ("probes", "Probes by result.", "result", probes),
         ("packets", "UDP datagrams.", "direction", packets),
         ("bytes", "Bytes of UDP datagrams.", "direction", sizes),
         ("dropped", "Datagrams, or parts of them, not used.", "reason", stats.dropped),
@@ -99,7 +103,7 @@ def _counters(stats: gossip.Stats) -> Iterator[Metric]:
     for name, text, value in (
         ("suspicions", "Members that were suspected.", core["suspicions"]),
         ("silences", "Members that fell silent.", core["silences"]),
-        ("refutations", "Times this node said that it lives.", core["refutations"]),
+        ("refutations", "Times this node refuted a claim about itself.", core["refutations"]),
         ("streams_failed", "TCP streams that failed.", core["streams_failed"]),
         ("user_events", "User events of the pool.", serf.get("user_events", 0)),
         ("queries", "Queries of the pool.", serf.get("queries", 0)),

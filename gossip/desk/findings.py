@@ -62,7 +62,9 @@ def obstacles(found: Checkup) -> Iterator[Finding]:
     noticed = {each.where: each.text for each in found.problems if each.code == "advertise"}
     own = "" if any(path.back for path in found.paths) else noticed.get(found.name, "")
     if found.paths and not (own or found.local or any(path.back for path in found.paths)):
-        own = f"nobody reaches this node at {found.address}: no interface here has that address; "
+        own = (
+            f"no member reaches this node at {found.address}: no interface here has that address; "
+        )
         own += "set --advertise, or forward this port to it, UDP and TCP"
     if own:
         yield Finding("advertise", own)
@@ -70,7 +72,7 @@ def obstacles(found: Checkup) -> Iterator[Finding]:
     sound = []
     for path in found.paths:
         if path.address == found.address:
-            text = f"{path.name} and this node say the same address, {path.address}"
+            text = f"{path.name} and this node advertise the same address, {path.address}"
             yield Finding("advertise", f"{text}; set --advertise at both")
         elif not path.udp and path.name in noticed:
             yield Finding("advertise", noticed[path.name])
@@ -84,13 +86,13 @@ def blocked(found: Checkup) -> Iterator[Finding]:
     name, own, paths = found.name, found.address, found.paths
     deaf = [path for path in paths if not path.udp and not path.back and path.tcp]
     if len(paths) > 1 and len(deaf) == len(paths):
-        text = f"UDP comes from none of {len(paths)} members: the firewall here drops it"
+        text = f"no UDP arrives from any of {len(paths)} members: the firewall here drops it"
         yield Finding("udp-in", text, name, opened("udp", own))
         return
     unheard = [path for path in paths if path.called not in ("", "connected")]
     everybody = len(unheard) > 1 and all(path in unheard for path in paths if path.called)
     if everybody:
-        text = f"TCP comes from none of {len(unheard)} members: the firewall here drops it"
+        text = f"no TCP arrives from any of {len(unheard)} members: the firewall here drops it"
         yield Finding("tcp-in", text, name, opened("tcp", own))
     for path in paths:
         yield from blocked_to(path, name, own)
@@ -107,7 +109,7 @@ def blocked_to(path: Path, name: str, own: Address) -> Iterator[Finding]:
         )
         return
     if not path.udp and path.back:
-        text = f"UDP from here to {place} is lost; from there it comes"
+        text = f"UDP from here to {place} is lost; the other direction works"
         yield Finding("udp-out", text, there, opened("udp", path.address, own.host))
     elif not path.udp and path.others:
         text = f"UDP from {place} to here is lost, and perhaps the other way, too"
@@ -156,12 +158,14 @@ def noticed(found: Checkup) -> Iterator[Finding]:
         elif problem.code == "clients":
             yield Finding("files", f"{problem.text}: see who they are with `ss -tp`")
         elif problem.code == "disk":
-            yield Finding("disk", f"{problem.where}: {problem.text}; make room, or mend the disk")
+            yield Finding(
+                "disk", f"{problem.where}: {problem.text}; free some space, or repair the disk"
+            )
         elif problem.code == "key-file":
             text = f"{problem.where}: {problem.text}; see gossip keys"
             yield Finding("key-file", text, level="WARN")
         elif problem.code == "cert":
-            text = f"the certificate of HTTP, {problem.where}, {problem.text}"
+            text = f"the HTTP certificate, {problem.where}, {problem.text}"
             level = "FAIL" if problem.text.startswith("ended") else "WARN"
             yield Finding("cert", f"{text}: renew its file, then gossip reload", level=level)
         elif problem.code == "buffer":

@@ -42,7 +42,7 @@ async def examine(desk: Desk, names: Sequence[str]) -> Checkup:
 
 
 def _of_clients(desk: Desk) -> list[gossip.Problem]:
-    text = "HTTP has as many clients as it takes, and closes further ones"
+    text = "HTTP has reached its limit of clients, and closes further connections"
     return [gossip.Problem(time.time(), "clients", "", text)] if desk.crowded() else []
 
 

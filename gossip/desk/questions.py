@@ -69,7 +69,7 @@ async def maintain(desk: Desk, id: str = "", enable: bool = True, reason: str = 
 async def reload(desk: Desk) -> None:
     """Reads the files of the agent again."""
     if desk.reload is None:
-        raise gossip.StateError("this agent has no files that it could read again")
+        raise gossip.StateError("this agent has no configuration files to reload")
     if isawaitable(done := desk.reload()):
         await asyncio.shield(done)  # whoever asked may be gone before
     if not desk.reloaded:
@@ -134,7 +134,7 @@ def arguments_in(text: str | bytes) -> dict[str, Any]:
     except (ValueError, RecursionError):
         given = None
     if not isinstance(given, dict):
-        raise gossip.ArgumentError("what was sent with the question is no JSON object")
+        raise gossip.ArgumentError("the body of the question is not a JSON object")
     return given
 
 
@@ -169,7 +169,7 @@ def _read(wanted: Parameter, given: Mapping[str, Any]) -> Any:
         if wanted.annotation is int and isinstance(value, str) and value.isdecimal():
             value = int(value)
     if type(value) is not wanted.annotation:
-        kind = {str: "a text", int: "a number", bool: "true or false"}[wanted.annotation]
+        kind = {str: "a string", int: "a number", bool: "true or false"}[wanted.annotation]
         raise gossip.ArgumentError(f"{wanted.name} is {kind}, not {value!a}")
     return value
 

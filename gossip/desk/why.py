@@ -25,10 +25,10 @@ ALIVE = "It is alive."
 _SAID = {
     "suspected": "suspects it",
     "confirmed": "confirms",
-    "refuted": "proves that it lives",
+    "refuted": "proves that it is alive",
     "left": "has left",
     "reaped": "is forgotten",
-    "joined": "is there again",
+    "joined": "is back",
 }
 
 
@@ -141,7 +141,10 @@ def judge(name: str, why: Why, now: float, lost: str = "") -> str:
     if "misfit" in there:
         return f"It runs, but {there['misfit']}."
     if "isolated" in there:
-        return f"Nobody knows: {there['isolated']}. Is its own machine cut off? gossip doctor"
+        return (
+            f"The cause is unknown: {there['isolated']}. Is the agent's own machine cut off? "
+            "gossip doctor"
+        )
     if "hangs" in there:
         return f"Its process hangs: {there['hangs']}. Look at its machine, or restart it."
     refuted = sum(fact.kind == "refuted" and now - fact.at < HOUR for fact in why.facts)
@@ -154,11 +157,14 @@ def judge(name: str, why: Why, now: float, lost: str = "") -> str:
     if elsewhere and status != "alive":
         return f"It runs, but {elsewhere[-1]}: set `advertise` there."
     if status == "alive" and why.member is not None and why.member.member.silent:
-        return "It is silent: it answers nobody just now, and fails if that lasts."
+        return (
+            "It is silent: it answers no member right now, and will be marked as failed if that "
+            "lasts."
+        )
     if status == "alive" and cut_off:
         return f"It runs, but UDP between it and {cut_off[-1]} fails: gossip doctor there."
     if status == "alive":
-        return ALIVE + (" It refuted what was said of it." if refuted else "")
+        return ALIVE + (" It refuted the claims about it." if refuted else "")
     if why.called == "refused":
         return (
             f"Its process is gone, its host answers. Start it, or: gossip force-leave {quote(name)}"

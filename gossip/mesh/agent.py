@@ -133,7 +133,7 @@ class Agent:
                     continue
             except GossipError as error:
                 index = ""  # a new process counts anew
-                self._notices.warn("lost", f"{error}; calls go on with what is known")
+                self._notices.warn("lost", f"{error}; calls continue with the last known data")
             await asyncio.sleep(AGAIN_SECONDS * random.uniform(0.5, 1.5))
 
     def keep(self, work: Awaitable[None]) -> None:
@@ -154,7 +154,7 @@ class Agent:
             why = getattr(error, "verify_message", "")
             raise AgentError(f"no agent answers at {self.url}{why and ': '}{why}") from None
         except (ValueError, LookupError, TypeError, AttributeError, asyncio.LimitOverrunError):
-            raise AgentError(f"what answers at {self.url} is no agent", 502) from None
+            raise AgentError(f"what answers at {self.url} is not an agent", 502) from None
 
 
 def _may_pass(error: AgentError) -> bool:

@@ -98,7 +98,7 @@ class _Checked:
         certificate = self.getpeercert()  # type: ignore[attr-defined]
         party, target, peer = self.maker.party, self.maker.target, peer_in(certificate)
         if peer is None:
-            raise not_verified("the other side is no service")
+            raise not_verified("the other side is not a service")
         try:
             own, rules = party.known().name, party.admission.rules
             if target is None:

@@ -46,7 +46,10 @@ class Users:
         with suppress(OSError):
             owner = owner_of(sock.getpeername(), sock.getsockname())
         if owner is None:
-            return "its user is unknown, as it has closed at once or is elsewhere; see --user '*'"
+            return (
+                "its user is unknown, because it closed at once or is not on this machine; see "
+                "--user '*'"
+            )
         if owner.user in self._numbers:
             return ""
         return f"user {owner.user} may not use the port; see --user"

@@ -252,5 +252,5 @@ def caller(connection: Any) -> str:
         wire = connection.get_extra_info("ssl_object")
     name = getattr(wire, PEER, None)
     if not isinstance(name, str):
-        raise gossip.ArgumentError("this connection is no call of a Mesh")
+        raise gossip.ArgumentError("this connection is not a call of a Mesh")
     return name

@@ -80,7 +80,9 @@ class OwnSupply:
             self._party.end()
             return
         self._party.end()
-        self._notices.warn("key", f"agents sign for services now: {self._party.service} asks one")
+        self._notices.warn(
+            "key", f"agents sign for services now: {self._party.service} asks an agent"
+        )
         while True:
             try:
                 await Supply(agent, self._party).start(inf)

@@ -127,7 +127,7 @@ class Party:
                     reason = await tls.receive(_REASON_BYTES)
                     raise RefusedError(printable(reason.decode("ascii", "replace")))
                 if verdict != TAKEN:
-                    raise ConnectionError(f"the program behind {place} takes no connection")
+                    raise ConnectionError(f"the program behind {place} does not accept connections")
         except BaseException:
             tls.abort()
             raise
@@ -147,8 +147,8 @@ class Party:
         try:
             caller = peer_in(tls.wire.getpeercert())
             if caller is None:
-                self._notices.warn("nameless", f"a caller of {self.service} is no service")
-                raise ConnectionError("the caller is no service")
+                self._notices.warn("nameless", f"a caller of {self.service} is not a service")
+                raise ConnectionError("the caller is not a service")
             try:
                 self.admission.admit(caller, identity.name)
             except RefusedError as error:
@@ -216,5 +216,5 @@ def split_name(text: str) -> tuple[str, str]:
     """The service and the datacentre, which may be empty, in lower case. Raises ArgumentError."""
     parts = text.split(".") if isinstance(text, str) else []
     if not 1 <= len(parts) <= 2 or any(map(name_problem, parts)):
-        raise ArgumentError(f"{text!r:.100} is no service: write db, or db.london")
+        raise ArgumentError(f"{text!r:.100} is not a service: write db, or db.london")
     return parts[0].lower(), "".join(parts[1:]).lower()

@@ -197,7 +197,9 @@ class Proxy:
             (await self._program(local, OF_A_CHECK)).close()
             self._notices.over("down")
         except OSError as error:
-            wrong = f"{service} takes no connection at {local}: {reason_of(error) or 'timeout'}"
+            wrong = (
+                f"{service} does not accept connections at {local}: {reason_of(error) or 'timeout'}"
+            )
             self._notices.warn("down", wrong)
         # The kernel's table of sockets is dear to read, and changes when the program starts.
         moment = wrong, monotonic() // EXPOSED_SECONDS

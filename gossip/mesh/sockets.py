@@ -47,7 +47,7 @@ async def connected(place: Address) -> socket.socket:
     except BaseException as error:
         sock.close()
         if isinstance(error, ValueError):  # any member can register any text as an address
-            raise OSError(f"{place.host[:100]!a} is no host") from None
+            raise OSError(f"{place.host[:100]!a} is not a host") from None
         raise
     return sock
 

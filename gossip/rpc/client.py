@@ -398,7 +398,7 @@ class Client(Closing):
         """A real agent closes the connection at a command that it does not know."""
         if await self.version() is None:
             raise RequestError(
-                f"the agent at {self.address} is a `serf agent`: it does not know that"
+                f"the agent at {self.address} is a `serf agent`: it does not support that command"
             )
 
     # Requests.
@@ -407,8 +407,8 @@ class Client(Closing):
         """The body of the answer; raises what the agent says."""
         answer = await self._answer(command, **body)
         if answer.error in (WRONG_KEY, AUTH_REQUIRED):
-            how = "wants a key" if answer.error == AUTH_REQUIRED else "refuses the key"
-            text = f"the agent at {self.address} {how}: give its own with --rpc-auth-file"
+            how = "needs a key" if answer.error == AUTH_REQUIRED else "refuses the key"
+            text = f"the agent at {self.address} {how}: give the agent's key with --rpc-auth-file"
             raise NoAgentError(text)
         if answer.error:
             raise RequestError(answer.error)

@@ -118,7 +118,9 @@ class Connection:
         except TimeoutError:
             if not self._stuck:
                 self._stuck = True
-                text = "the client at %s does not read what it asked for; it is told no more"
+                text = (
+                    "the client at %s does not read what it asked for; nothing more is sent to it"
+                )
                 _log.warning(text, self.client)
             await self._writer.drain()
             self._stuck = False
@@ -220,7 +222,7 @@ class Connection:
     ) -> AsyncIterator[Body]:
         async for event in events:
             if isinstance(event, gossip.EventsLost):
-                text = "the client at %s reads too slowly: it was not told of %d events"
+                text = "the client at %s reads too slowly: it missed %d events"
                 _log.warning(text, self.client, event.count)
             if wanted.passes(event):
                 yield event_record(event, self._remember(event))
@@ -240,7 +242,7 @@ class Connection:
         self._check_room(seq)
         unknown = set(kinds) - _KINDS.keys()
         if unknown or not kinds:
-            raise gossip.ArgumentError(f"events are asked for by their kinds, not by {unknown}")
+            raise gossip.ArgumentError(f"events must be requested by kind, not by {unknown}")
         events = self._node.events(*(_KINDS[kind] for kind in kinds))
 
         async def records() -> AsyncIterator[Body]:

@@ -27,5 +27,5 @@ def matcher(pattern: str) -> Callable[[str], bool]:
     try:
         search = re2.compile(encode_name(f"^{pattern}$"), options).search
     except re2.error:
-        raise ValueError(f"{pattern!r} is no regular expression") from None
+        raise ValueError(f"{pattern!r} is not a regular expression") from None
     return lambda value: search(encode_name(value)) is not None

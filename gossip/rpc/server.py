@@ -119,7 +119,7 @@ class Server(Closing):
         if now < self._quiet_until:
             self._unsaid += 1
             return
-        more = f"; {self._unsaid} others before it" if self._unsaid else ""
+        more = f"; {self._unsaid} more were not logged" if self._unsaid else ""
         _log.warning(text + more, *about)
         self._quiet_until, self._unsaid = now + bounds.COMPLAIN_SECONDS, 0
 
@@ -133,7 +133,7 @@ class Server(Closing):
         held = {each: each.session.unfinished for each in self._connections}
         if sum(held.values()) > bounds.UNFINISHED_BYTES:
             longest = max(held, key=held.__getitem__)
-            text = "the client at %s is closed: the unfinished requests of all are too long"
+            text = "the client at %s is closed: the unfinished requests of all clients are too long"
             self.complain(text, longest.client)
             longest.end()
 
@@ -142,7 +142,9 @@ class Server(Closing):
         served = [each for each in self._connections if not each.ended]
         if not self._crowded:
             self._crowded = True
-            text = "%d clients are connected: the longest idle one is closed for each further one"
+            text = (
+                "%d clients are connected: each new one replaces the one that has been idle longest"
+            )
             _log.warning(text, len(served))
         idle = [each for each in served if not each.busy]
         if idle:

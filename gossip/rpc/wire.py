@@ -50,7 +50,7 @@ def number(value: object) -> int:
 
 def unsigned(value: object) -> int:
     if number(value) < 0:
-        raise WireError("a number from 0 on was expected")
+        raise WireError("a number of 0 or more was expected")
     return number(value)
 
 

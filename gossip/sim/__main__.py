@@ -26,7 +26,8 @@ def main() -> None:
 @click.option("--seconds", default=300, help="Virtual seconds of a run.")
 @click.option("--jobs", default=1, help="Processes.")
 def swarm_command(seeds: int, first: int, seconds: int, jobs: int) -> None:
-    """Random pools with random faults and all checks on. Even seeds must agree at the end."""
+    """Runs random pools with random faults and all checks on. With an even seed, the nodes must
+    agree at the end."""
     run = partial(swarm.run, seconds=seconds)
     try:
         reports = list(work.each(run, range(first, first + seeds), jobs))
@@ -60,17 +61,21 @@ def put_in_place(page: str, name: str, result: Result) -> str:
 @click.argument("names", type=click.Choice(list(PAPERS)), nargs=-1, required=True)
 @click.option("--quick", is_flag=True, help="The short form, as CI runs it.")
 @click.option("--jobs", default=1, help="Processes.")
-@click.option("--runs", type=click.IntRange(min=1), help="Lifeguard: most runs of a grid's cell.")
+@click.option(
+    "--runs",
+    type=click.IntRange(min=1),
+    help="Lifeguard: the maximum number of runs per cell of the grid.",
+)
 @click.option(
     "--keep",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Lifeguard: a file of finished runs, which grows; what is in it is not run again.",
+    help="Lifeguard: a file that collects finished runs; runs in it are not repeated.",
 )
 @click.option("--pictures", type=click.Path(path_type=Path), help="A folder for the pictures.")
 @click.option(
     "--page",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="A page that has a place for each experiment: the tables go there.",
+    help="A page with a marker for each experiment; the tables are written there.",
 )
 def paper_command(
     names: tuple[str, ...],
@@ -106,7 +111,7 @@ def paper_command(
 @click.argument("path", type=click.Path(exists=True, path_type=Path))
 @click.option("--seed", default=1)
 def run_command(path: Path, seed: int) -> None:
-    """Runs a scenario file and prints what the nodes hold in the end."""
+    """Runs a scenario file and prints each node's final view."""
     try:
         click.echo(scenario.run(scenario.load(path.read_bytes()), seed))
     except GossipError as error:  # the file is wrong, or what it expects did not come

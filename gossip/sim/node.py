@@ -327,7 +327,9 @@ class _Reach:
     def look(self) -> Records:
         records = self._node._serf.records
         if records is None:
-            raise StateError("this node holds no records: make the simulation's with state=True")
+            raise StateError(
+                "this node holds no records: give the simulation a NodeConfig with state=True"
+            )
         return records
 
     def put(self, call: Callable[[Records, int], T]) -> T:

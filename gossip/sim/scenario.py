@@ -138,7 +138,7 @@ def load(text: str | bytes) -> Scenario:
         unknown = data.get(part, {}).keys() - keys
         problems += [f"scenario: {part} has no {key!r}{there_is(key, keys)}" for key in unknown]
     if not isinstance(nodes, int) or nodes < 1:
-        problems.append("scenario: `nodes` is missing: how many there are, 1 or more")
+        problems.append("scenario: `nodes` is missing: give the number of nodes, 1 or more")
         nodes = 0
     steps = []
     for step in data.get("steps", []):

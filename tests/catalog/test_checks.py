@@ -179,9 +179,9 @@ def test_the_status_changes_when_enough_looks_agree() -> None:
 @pytest.mark.parametrize(
     ("check", "said"),
     [
-        (Script("/bin/true"), "a script is a list"),
-        (Script([]), "a script is a list"),
-        (Script(["a\0"]), "a script is a list"),
+        (Script("/bin/true"), "a script must be a list"),
+        (Script([]), "a script must be a list"),
+        (Script(["a\0"]), "a script must be a list"),
         (Script(["x" * 70000]), "65536"),
         (GRPC("127.0.0.1"), "host:port"),
         (Alias(), "an alias needs"),

@@ -74,7 +74,7 @@ def test_the_other_kinds():
         ({"HTTP": "http://127.0.0.1/", "Interval": "1s", "Header": {"a": "b"}}, "Check.Header"),
         ({"OSService": "db", "Interval": "1s"}, "Check.OSService is not supported"),
         ({"Args": ["/bin/true"], "Interval": "1s"}, "enable_script_checks"),
-        ({"GRPC": ["a"], "Interval": "1s"}, "Check.GRPC must be a text"),
+        ({"GRPC": ["a"], "Interval": "1s"}, "Check.GRPC must be a string"),
         ({"HTTP": "https://a/", "Interval": "1s", "TLSSkipVerify": "false"}, "true or false"),
         ({"GRPC": "127.0.0.1:1", "Interval": "1s", "GRPCUseTLS": 1}, "true or false"),
         ({"TCP": "127.0.0.1:1", "Interval": True}, "must be a duration"),

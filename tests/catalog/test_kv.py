@@ -34,7 +34,7 @@ async def test_a_key_or_value_that_does_not_fit_is_refused() -> None:
         keys["a"] = bytes(VALUE_BYTES_MAX)
         with pytest.raises(gossip.ArgumentError, match="at most 524288 fit"):
             keys["a"] = bytes(VALUE_BYTES_MAX + 1)
-        with pytest.raises(gossip.ArgumentError, match="at least one letter"):
+        with pytest.raises(gossip.ArgumentError, match="must not be empty"):
             keys[""] = b"x"
         assert list(keys) == ["a"]
 
@@ -47,7 +47,7 @@ def test_a_node_without_asyncio_has_them_too() -> None:
 
 def test_flags_are_a_number_of_64_bits() -> None:
     assert decoded(coded(b"5", 7)) == (b"5", 7)
-    with pytest.raises(ValueError, match="64 bits"):
+    with pytest.raises(ValueError, match="64-bit number"):
         coded(b"5", -1)
 
 

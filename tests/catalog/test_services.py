@@ -82,7 +82,7 @@ async def test_where_there_is_no_room_for_its_health_a_service_is_hidden(
             server.listen()
             for each in (a, b):
                 await until(each, "web", ["a"], passing=True)
-    assert caplog.text.count("no node finds service web") == 1
+    assert caplog.text.count("service web is hidden from all nodes") == 1
 
 
 async def test_where_there_is_no_room_for_the_health_of_the_node_its_services_are_hidden(
@@ -118,7 +118,7 @@ async def test_each_check_of_a_service_has_an_id_of_its_own() -> None:
     async with services("a") as a:
         with pytest.raises(gossip.ArgumentError, match="two checks have the id 'up'"):
             await a.register("web", check=[TTL(9, id="up"), TTL(9, id="up")])
-        with pytest.raises(gossip.ArgumentError, match="a check is one of"):
+        with pytest.raises(gossip.ArgumentError, match="a check must be one from"):
             await a.register("web", check=["127.0.0.1:80"])  # type: ignore[list-item]
         assert (a.own, a.own_checks) == ({}, {})
 

@@ -152,4 +152,4 @@ def test_records_that_are_no_services_are_left_out_and_named() -> None:
         found.learn(SERVICE, RecordChanged(Record("a", f"{SERVICE}{number}", value)))
     found.learn(CHECK, RecordChanged(Record("b", CHECK + "x", b'{"Name":"x","Status":"fine"}')))
     assert found.services() == {}
-    assert found.misfits == {"a": "service/0: it is no JSON", "b": "check/x: Status is 'fine'"}
+    assert found.misfits == {"a": "service/0: it is not JSON", "b": "check/x: Status is 'fine'"}

@@ -146,12 +146,12 @@ async def test_whatever_is_sent_is_taken_or_refused_with_a_sentence() -> None:
     ("sent", "status", "said"),
     [
         (b'{"a":' * 100_000, 400, "nested too deeply"),
-        (b'{"Name":' + b"[" * 500 + b"]" * 500 + b"}", 400, "Name must be a text"),
+        (b'{"Name":' + b"[" * 500 + b"]" * 500 + b"}", 400, "Name must be a string"),
         (json.dumps({"Name": "x", "Checks": [{}] * 9000}).encode(), 400, "at most 8192"),
         (json.dumps({"Name": "x", "y" * 1_000_000: 1}).encode(), 400, 'unknown field "yyy'),
         (b" " * (1 << 20) + b"{}", 413, "too large"),
-        (b'{"Name": "x"', 400, "no JSON"),
-        (b"", 400, "no JSON"),
+        (b'{"Name": "x"', 400, "not JSON"),
+        (b"", 400, "not JSON"),
     ],
     ids=lambda value: None if isinstance(value, bytes) else str(value),
 )

@@ -226,7 +226,7 @@ async def test_if_a_gateway_is_silent_the_next_one_is_asked(method) -> None:
             assert (await way.ask("dc2", question)).body == b"5"
             assert silent.asked.empty()
         else:
-            with pytest.raises(Refusal, match=r"gateway s .* perhaps it has carried out"):
+            with pytest.raises(Refusal, match=r"gateway s .* may or may not have carried out"):
                 await asked
             assert sound.asked.empty()
 

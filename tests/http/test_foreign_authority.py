@@ -56,7 +56,7 @@ async def test_only_its_roots_count_and_a_reload_takes_a_renewed_certificate(tmp
             assert "certificate of db" not in (await a.ask("gossip/calls")).text
             settings(tmp_path, old.certificate, old.private)
             await apply(parts, context)
-            assert "certificate of db ends at" in (await a.ask("gossip/calls")).text
+            assert "certificate of db expires at" in (await a.ask("gossip/calls")).text
             settings(tmp_path, expired.certificate, expired.private)
             await apply(parts, context)
             assert "has expired" in (await a.ask(LEAF + "db")).text

@@ -167,7 +167,7 @@ async def test_clients_are_told_which_methods_there_are_and_get_json_for_people(
 @pytest.mark.parametrize(
     ("path", "body", "status", "said"),
     [
-        ("agent/service/register", b"{", 400, "no JSON"),
+        ("agent/service/register", b"{", 400, "not JSON"),
         ("agent/service/register", [], 400, "must be an object"),
         ("agent/service/register", {"Port": 80}, 400, "needs a name"),
         ("agent/service/register", {"Name": "x", "Port": "80"}, 400, "Port"),

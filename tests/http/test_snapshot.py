@@ -35,7 +35,7 @@ async def test_what_is_no_snapshot_changes_nothing(monkeypatch: pytest.MonkeyPat
         saved = (await ask(a.address, "snapshot")).body
         state = gzip.decompress(saved)
         for body, words in [
-            (b"", "no snapshot"),
+            (b"", "not a snapshot"),
             (saved[: len(saved) // 2], "damaged"),
             (gzip.compress(state.replace(b"flag", b"flog")), "checksum"),
         ]:

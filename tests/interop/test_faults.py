@@ -131,7 +131,7 @@ async def test_this_machine_cut_off() -> None:
         the.cable.cut()
         await says(there, "doctor", "FAIL members no other member answers: this machine is cut off")
         await shows(there, "there-1 is cut off from its pool.*check its network")
-        await why_finds(there, "here-1", "its own machine cut off.*gossip doctor")
+        await why_finds(there, "here-1", "the agent's own machine cut off.*gossip doctor")
 
 
 @pytest.mark.cell(4, seconds=40)
@@ -224,11 +224,11 @@ async def test_what_is_wrong_at_the_agent_itself() -> None:
             AsyncExitStack() as clients,
         ):
             a.inside = []
-            await doctor_finds(a, "the certificate of HTTP.* ends on .*gossip reload", url=url)
+            await doctor_finds(a, "the HTTP certificate.* ends on .*gossip reload", url=url)
             key_in(folder / "key")
             await doctor_finds(a, "its first key is not the one in use.*gossip keys", url=url)
             resource.prlimit(a.process.pid, resource.RLIMIT_FSIZE, (0, resource.RLIM_INFINITY))
-            await doctor_finds(a, "nothing can be written there.*make room", url=url)
+            await doctor_finds(a, "nothing can be written there.*free some space", url=url)
             for _ in range(56):
                 _, writer = await asyncio.open_connection(host, 7373)
                 clients.callback(writer.close)

@@ -136,7 +136,7 @@ async def test_our_commands_operate_a_real_agent() -> None:
         assert (await ours("join", str(node.address), "127.0.0.1:1")).count("joined") == 1
         assert "go-1 <-> go-1" in await ours("rtt", "go-1")
         assert "py-1" in await ours("why", "py-1")
-        assert "is a `serf agent`: it does not know that" in await ours("doctor", code=1)
+        assert "is a `serf agent`: it does not support that command" in await ours("doctor", code=1)
         async with Client(agent.rpc) as client:
             assert await client.version() is None
             events = await client.events("user:mine")

@@ -255,7 +255,7 @@ def test_a_hangup_reads_the_files_again_and_systemd_is_told(tmp_path: Path) -> N
             code, errors = await a.end()
             assert code == 0
             first, second = errors.splitlines()
-            assert first == "WARNING: the agent must be started anew for: label"
+            assert first == "WARNING: the agent must be started anew to change: label"
             assert second.startswith("ERROR: the settings stay as they were: ")
             assert "agent.toml, line 1: tags: must be a dictionary of strings" in second
 
@@ -439,7 +439,7 @@ def test_commands_are_taken_with_a_key_and_a_leave_ends_the_agent(tmp_path: Path
 def test_commands_beyond_loopback_need_a_key() -> None:
     done = CliRunner().invoke(main, ["agent", "--rpc-addr", "0.0.0.0:0"])
     assert (done.exit_code, done.stdout) == (2, "")
-    said = "Error: --rpc-addr: the RPC at 0.0.0.0:0 could be used by everybody"
+    said = "Error: --rpc-addr: the RPC at 0.0.0.0:0 would be open to everybody"
     assert done.stderr.startswith(said)
 
 

@@ -186,7 +186,7 @@ def test_a_lone_agent_becomes_a_bare_member_when_one_calls_it() -> None:
             code, errors = await a.end()
         assert (code, "x is a bare Memberlist" in errors) == (0, True)
         assert errors.endswith(
-            "this agent was alone: it is a bare member, too, without HTTP and DNS\n"
+            "this agent was alone, so it now runs as a bare member too, without HTTP and DNS\n"
         )
 
     asyncio.run(scenario())

@@ -189,5 +189,5 @@ async def test_a_claim_about_us_that_no_clock_explains_is_a_warning() -> None:
                 line = await lines.next()
         finally:
             log.removeHandler(lines)
-        assert line.startswith(f"a: a peer speaks of incarnation {own + (1 << 21)} of this node")
+        assert line.startswith(f"a: a peer reports incarnation {own + (1 << 21)} of this node")
         assert a.local_member.incarnation == own + (1 << 21) + 1

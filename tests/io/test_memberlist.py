@@ -286,7 +286,7 @@ async def test_accept_member_may_be_a_plain_function_and_raising_refuses(
                 bare.sendto(alive(name, "127.0.0.1", 1), a.address)
             await next_of(events, gossip.MemberJoined, member="good")
         assert a.member("bad") is None
-    assert "accept_member raised about bad" in caplog.text
+    assert "accept_member raised an exception for bad" in caplog.text
 
 
 async def test_an_accept_member_that_never_answers_refuses_after_a_while(
@@ -415,7 +415,7 @@ async def test_wrong_arguments_say_what_is_wrong() -> None:
             await a.update_meta(bytes(513))
         with pytest.raises(gossip.ArgumentError, match="must be 1 to 255 bytes"):
             await a.ping("")
-        with pytest.raises(gossip.ArgumentError, match="a payload is bytes, not str"):
+        with pytest.raises(gossip.ArgumentError, match="a payload must be bytes, not str"):
             await a.send("a", "text")  # type: ignore[arg-type]
         with pytest.raises(gossip.ArgumentError, match="send it reliably"):
             await a.send("a", bytes(65_600))

@@ -120,7 +120,7 @@ async def test_a_seed_that_speaks_another_protocol_is_told_by_its_words(
     async with server, node("a", key=key) as a:
         with pytest.raises(gossip.JoinError) as caught:
             await a.join(seed)
-        expected = f"{seed}: another protocol is spoken there: {shown} (a seed is the address"
+        expected = f"{seed}: another protocol is spoken there: {shown} (a seed must be the address"
         assert expected in str(caught.value)
         assert lines_of(caplog, "a") == []
 

@@ -144,7 +144,7 @@ def program_at_the_port() -> Iterator[None]:
 async def refusal(**fields: Any) -> str:
     with pytest.raises(gossip.BindError) as caught:
         await gossip.Node(**fields).start()
-    assert f"the port is that of process {os.getpid()} (" in str(caught.value)
+    assert f"the port belongs to process {os.getpid()} (" in str(caught.value)
     return str(caught.value)
 
 
@@ -193,7 +193,7 @@ async def test_a_node_for_all_addresses_does_not_find_one_on_loopback_but_names_
     async with worker(bind=f"{HERE}:0") as first:
         port = first.address.port
         told = await refusal(bind=f"0.0.0.0:{port} or free", plaintext=True)
-        assert "it is taken, and nobody listens at " in told
+        assert "it is taken, and nothing listens at " in told
 
 
 @pytest.mark.parametrize(

@@ -160,7 +160,7 @@ async def test_a_folder_may_come_later_and_is_asked_for_once(
     async with serf_node("a", snapshot_path=path) as a:
         while a.stats().serf["snapshot_failures"] < 3:
             await asyncio.sleep(0)
-        assert caplog.text.count(f"{path} cannot be written: its folder is not there") == 1
+        assert caplog.text.count(f"{path} cannot be written: its folder does not exist") == 1
         path.parent.mkdir()
         while not path.exists() or known(path) != {"a"}:
             await asyncio.sleep(0)
@@ -180,7 +180,7 @@ async def test_two_processes_do_not_write_one_snapshot(
         async with serf_node("a", snapshot_path=path) as a:
             a.send_event("deploy")
         assert path.read_bytes() == b""
-    assert "the node of another process writes it" in caplog.text
+    assert "a node in another process writes to it" in caplog.text
     async with serf_node("a", snapshot_path=path):
         pass
     assert path.read_bytes()
@@ -189,7 +189,7 @@ async def test_two_processes_do_not_write_one_snapshot(
 async def test_a_file_that_is_no_snapshot_is_left_alone(tmp_path: Path) -> None:
     path = tmp_path / "passwd"
     path.write_text("root:x:0:0\n")
-    with pytest.raises(gossip.ConfigError, match="is no snapshot, and was not changed"):
+    with pytest.raises(gossip.ConfigError, match="is not a snapshot, and was not changed"):
         await serf_node("a", snapshot_path=path).start()
     assert path.read_text() == "root:x:0:0\n"
     with pytest.raises(gossip.ConfigError, match=r"snapshot_path: .*Is a directory"):

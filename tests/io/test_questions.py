@@ -99,7 +99,9 @@ async def test_a_member_that_knows_no_names_is_not_asked_with_one() -> None:
         await driver.ask(lambda now: driver.core.change_ability("named_requests", False, now))
         while b._started().core.can(b"a", "named_requests"):
             await asyncio.sleep(0)
-        with pytest.raises(gossip.RequestError, match="a was not asked, because it knows no"):
+        with pytest.raises(
+            gossip.RequestError, match="a was not asked, because it does not support"
+        ):
             await b.request("a", b"x", name="cache")
         asked = asyncio.create_task(b.request(name="a", payload=b"as before", timeout=20))
         event = await parts.get(timeout=20)
@@ -145,7 +147,7 @@ def test_without_async_it_is_asked_and_answered_alike() -> None:
 async def test_a_request_takes_the_timeouts_that_other_calls_take() -> None:
     async with node("a") as a, node("b", a) as b:
         events = a.events(gossip.MessageReceived)
-        with pytest.raises(gossip.ArgumentError, match="a timeout is a number of seconds"):
+        with pytest.raises(gossip.ArgumentError, match="a timeout must be a number of seconds"):
             await b.request("a", b"?", timeout="5")  # type: ignore[arg-type]
         request = asyncio.create_task(b.request("a", b"?", timeout=math.inf))
         await (await next_of(events, gossip.MessageReceived)).reply(b"!")

@@ -217,7 +217,7 @@ def test_who_joins_a_node_whose_loop_rests_learns_that() -> None:
             pass
 
     try:
-        with pytest.raises(gossip.JoinError, match=r"its event loop stands still.*blocking\.Node"):
+        with pytest.raises(gossip.JoinError, match=r"its event loop is stalled.*blocking\.Node"):
             asyncio.run(join())
     finally:
         loop.run_until_complete(resting.close())

@@ -62,7 +62,7 @@ async def test_without_snapshot_all_items_are_of_the_types_that_were_asked_for(
     assert await node.taken(careful) == [gossip.EventsLost(3), *last]
     assert await node.taken(everything) == [gossip.EventsLost(3), *last]
     assert [record.getMessage() for record in caplog.records] == [
-        "a reader of MessageReceived lost 3 events; one that asks for EventsLost is told each time"
+        "a reader of MessageReceived lost 3 events; ask for EventsLost to be notified each time"
     ]
 
 

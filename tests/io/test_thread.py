@@ -138,7 +138,7 @@ async def test_python_that_seals_is_warned_of(caplog: pytest.LogCaptureFixture) 
     ):
         assert await b.ping("a") > 0
         assert await a.ping("b") > 0
-    assert "a: packets are sealed by cryptography, which needs the GIL" in caplog.text
+    assert "a: packets are encrypted by cryptography, which needs the GIL" in caplog.text
 
 
 def shared_core(port: int) -> Swim:

@@ -104,7 +104,7 @@ async def test_a_caller_without_the_key_for_topics_learns_nothing_and_says_nothi
 @pytest.mark.parametrize(
     ("words", "logged"),
     [
-        (b"\xff" * 20, "no frame of topics"),
+        (b"\xff" * 20, "did not send a topic frame"),
         (frame(frames.MESSAGE, b"news", b"x"), "before it was accepted"),
         (frame(frames.HELLO, b"", b"[]"), "incomplete"),
         (Hello("a", "b", "other", 1, False).encode(), "another label"),

@@ -126,6 +126,6 @@ def test_the_command_says_which_option_is_wrong(what: str, tmp_path: Path) -> No
     notes.write_text("mine")
     options = [what, str(notes)] if what == "--trace" else [what]
     done = CliRunner().invoke(main, ["agent", "--bind", "127.0.0.1:0", *options])
-    wrong = f"--trace: {notes} exists and is no packet trace" if what == "--trace" else ""
+    wrong = f"--trace: {notes} exists and is not a packet trace" if what == "--trace" else ""
     assert (wrong or "--trace-payloads: give --trace as well") in done.output
     assert done.exit_code == 2

@@ -181,10 +181,10 @@ async def test_both_sides_name_a_wrong_address_the_right_one_and_the_setting(
         assert lost._driver is not None
         await other.join(f"127.0.0.1:{lost._driver.sockets.address.port}")
         await warnings.first(
-            "lost: no member reaches this node at 127.0.0.9:1, where it says that it is; its "
+            "lost: no member reaches this node at 127.0.0.9:1, its advertised address; its "
             "packets come from 127.0.0.1: set `advertise`",
-            "other: lost does not answer at 127.0.0.9:1, where it says that it is; its packets "
-            "come from 127.0.0.1: set `advertise` there",
+            "other: lost does not answer at 127.0.0.9:1, its advertised address; its packets "
+            "come from 127.0.0.1: set `advertise` on that node",
         )
         assert [each.code for each in other.problems()] == ["advertise"]
     assert not any("firewall" in line for line in warnings.all)
@@ -207,7 +207,9 @@ async def test_two_members_with_one_address_are_told_so(warnings: Warnings) -> N
     ):
         assert one._driver is not None
         await two.join(f"127.0.0.1:{one._driver.sockets.address.port}")
-        await warnings.first("is at 127.0.0.9:1, the same address as this node: set `advertise`")
+        await warnings.first(
+            "advertises 127.0.0.9:1, the same address as this node: set `advertise`"
+        )
 
 
 async def test_a_node_on_loopback_is_told_which_bind_reaches_another_machine(

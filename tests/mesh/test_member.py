@@ -111,7 +111,7 @@ async def test_mistakes_are_named() -> None:
         with pytest.raises(gossip.StateError, match="roots of london: give this Mesh http"):
             await web.connect("db.london")
         for name in ("", "a.b.c", "db.", "*", None):
-            with pytest.raises(gossip.ArgumentError, match="is no service"):
+            with pytest.raises(gossip.ArgumentError, match="is not a service"):
                 web.client_context(name)
         with pytest.raises(gossip.ArgumentError, match="dot"):
             Mesh(web.services, "web.v2")
@@ -123,7 +123,7 @@ async def test_mistakes_are_named() -> None:
         async with meshes("web", key=None):
             pass
     async with program() as plain, call(plain) as (_, writer):
-        with pytest.raises(gossip.ArgumentError, match="no call of a Mesh"):
+        with pytest.raises(gossip.ArgumentError, match="not a call of a Mesh"):
             caller(writer)
 
 

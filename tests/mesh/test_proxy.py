@@ -268,7 +268,7 @@ async def test_a_call_waits_for_an_instance_and_the_proxy_reports_its_program() 
     async with agent() as a, proxy(a, "web", "db") as web:
         async with proxy(a, "db", local=local):
             [entry] = (await a.ask("health/connect/db")).json
-            assert "takes no connection" in entry["Checks"][-1]["Output"]
+            assert "does not accept connections" in entry["Checks"][-1]["Output"]
             assert entry["Checks"][-1]["Status"] == "critical"
             waiting = asyncio.create_task(said(web.upstreams["db"]))
             async with program(echo, local):

@@ -143,7 +143,7 @@ async def test_unfinished_requests_are_bounded_together(monkeypatch, caplog) -> 
             await asyncio.sleep(0)
         second.writer.write(b"\xc5\x0f\xa0" + bytes(2500))
         assert await first.next() is None
-        assert "unfinished requests of all are too long" in caplog.text
+        assert "unfinished requests of all clients are too long" in caplog.text
         second.writer.write(bytes(1500))  # it goes on, and is no header
         assert await second.next() is None
         assert [each.session.unfinished for each in server._connections] in ([], [0])

@@ -114,7 +114,7 @@ async def test_all_events_of_our_agents_can_be_watched() -> None:
             assert joined.event["event"] == "member_joined"
             assert joined.event["member"]["name"] == "db-1"
         assert (await anext(events)).event["event"] == "member_left"
-        with pytest.raises(gossip.RequestError, match="by their kinds"):
+        with pytest.raises(gossip.RequestError, match="requested by kind"):
             await client.watch("nonsense")
 
 
@@ -171,7 +171,7 @@ async def test_an_agent_with_a_key() -> None:
         async with Client(address, auth_key=AUTH_KEY) as client:
             assert len(await client.members()) == 1
         async with Client(address) as client:
-            with pytest.raises(NoAgentError, match="wants a key"):
+            with pytest.raises(NoAgentError, match="needs a key"):
                 await client.members()
         with pytest.raises(NoAgentError, match="refuses the key"):
             await Client(address, auth_key="another").connect()

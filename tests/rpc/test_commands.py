@@ -121,14 +121,14 @@ def test_tags_are_shown_and_changed(pool: Pool) -> None:
 
 def test_keys_are_rotated_by_file_and_fingerprint(pool: Pool, tmp_path) -> None:
     heading, first = printed(pool.run("keys"))
-    assert heading == "FINGERPRINT  HELD BY  SEALS WITH IT"
+    assert heading == "FINGERPRINT  HELD BY  ENCRYPTS WITH IT"
     old = first.split("  ")[0]
     assert first == f"{old}    2/2      2/2"
     path = tmp_path / "new.key"
     path.write_text(gossip.encode_key(gossip.generate_key()))
     lines = printed(pool.run("keys", "rotate", str(path)))
     new = lines[0].removeprefix("every member has ")
-    assert lines[1:] == [f"every member seals with {new}", f"no member has {old} any more"]
+    assert lines[1:] == [f"every member encrypts with {new}", f"no member has {old} any more"]
     refused = pool.run("keys", "remove", new)
     assert refused.exit_code == 1
     assert "removing the primary key is not allowed" in refused.stderr
@@ -230,7 +230,7 @@ def test_without_an_agent_or_its_key_the_exit_code_is_3(pool: Pool) -> None:
     assert (refused.exit_code, refused.stdout) == (3, "")
     said = "no agent at 127.0.0.1:1: connection refused; start it with --rpc-addr 127.0.0.1:1"
     assert refused.stderr == f"Error: {said}\n"
-    for auth, said in (("", "wants a key"), ("wrong", "refuses the key")):
+    for auth, said in (("", "needs a key"), ("wrong", "refuses the key")):
         environment = {"GOSSIP_RPC_ADDR": str(pool.server.address), "GOSSIP_RPC_AUTH": auth}
         result = CliRunner(env=environment).invoke(main, ["members"])
         assert (result.exit_code, said in result.stderr) == (3, True)

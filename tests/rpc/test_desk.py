@@ -79,7 +79,7 @@ async def test_the_terminal_sees_and_changes_what_http_does(
             assert dict(gossip.catalog.KV(a)) == {"app/x": b"\xff\n"}
             file.write_text(json.dumps([{"key": "y", "flags": -1, "value": ""}]))
             refused = await run(context, "kv", "import", str(file))
-            assert (refused.exit_code, "flags is a number of 64 bits" in refused.stderr) == (
+            assert (refused.exit_code, "flags must be a 64-bit number" in refused.stderr) == (
                 1,
                 True,
             )
@@ -136,7 +136,7 @@ async def test_http_and_commands_answer_every_question_alike() -> None:
                     assert (refused.status, said in refused.text) == (400, True), refused.text
                 for sent in ("[]", "[" * 100_000, "x"):
                     body = {"Question": "members", "Given": sent}
-                    with pytest.raises(gossip.GossipError, match="no JSON object"):
+                    with pytest.raises(gossip.GossipError, match="not a JSON object"):
                         await client._ours("gossip-ask", **body)
                     assert (await ask(http, "gossip/reload", sent.encode())).status == 400
                 context.ready = lambda: False  # who exports keys now would believe that none exist

@@ -99,7 +99,7 @@ def test_a_wrong_address_is_told_and_no_firewall_is_blamed_for_it() -> None:
     ]
     (same, *rest) = diagnose(examined(FINE, replace(deaf[0], address=OWN)))
     assert (same.code, rest) == ("advertise", [])
-    assert "db-1 and this node say the same address, 10.0.0.11:7946" in same.text
+    assert "db-1 and this node advertise the same address, 10.0.0.11:7946" in same.text
 
 
 def test_what_the_node_has_noticed_is_told_with_what_to_do() -> None:

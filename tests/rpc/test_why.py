@@ -177,7 +177,7 @@ def why(
         (why("alive", "suspected", "refuted"), "It is alive. It refuted"),
         (why("alive", "blocked"), "It runs, but UDP between it and web-7 fails"),
         (why("failed", "elsewhere", "failed", called="connected"), "It runs, but "),
-        (why("failed", "failed", "isolated", called="no answer in 3 s"), "Nobody knows: "),
+        (why("failed", "failed", "isolated", called="no answer in 3 s"), "The cause is unknown: "),
         (why("failed", "failed", health=3), "web-7, who accuses it, is itself in trouble"),
         (why("failed", "failed", health=3, called="no answer in 3 s"), "Its host, or the network"),
         (why("failed", "failed", health=3, together=4, called="refused"), "Its process is gone"),

@@ -198,7 +198,7 @@ def test_a_library_without_the_functions_or_without_a_file_is_refused(tmp_path: 
 
 def test_a_library_that_calls_itself_otherwise_is_refused() -> None:
     of_this_machine()
-    with pytest.raises(_aead.UnusableError, match=r"what answers there is \w+"):
+    with pytest.raises(_aead.UnusableError, match=r"the library found there is \w+"):
         _aead.load("evp:other", _aead.SYSTEM_LIBRARY, loaded=False, trusted=lambda _: False)
 
 

@@ -387,7 +387,7 @@ def test_a_duration_is_read_as_go_does() -> None:
         "\u0661s",
         "5s\n",
     ):
-        with pytest.raises(ValueError, match="no duration"):
+        with pytest.raises(ValueError, match="not a duration"):
             duration(text)
 
 

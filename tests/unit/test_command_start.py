@@ -41,7 +41,7 @@ def test_a_wrong_command_is_told_the_right_one() -> None:
 
 def test_seeds_with_commas_are_told_how_to_write_them() -> None:
     done = CliRunner().invoke(main, ["agent", "--join", "web-1, web-2:7947"])
-    said = "Error: --join: give one seed each time: --join web-1 --join web-2:7947\n"
+    said = "Error: --join: give one seed per option: --join web-1 --join web-2:7947\n"
     assert (done.exit_code, done.stderr) == (2, said)
 
 

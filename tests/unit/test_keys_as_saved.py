@@ -90,7 +90,7 @@ def test_several_keys_keep_their_order(text: str) -> None:
         ("correcthorsebatterystap", "looks like words|is not base64"),
         (f"{TEXT}\n{TEXT[:20]}", "line 2: key size must be 16, 24 or 32 bytes, not 15"),
         (f"GOSSIP_BIND=127.0.0.1\nGOSSIP_KEY={TEXT}", "line 1: this line names something"),
-        ("correct:horse", "this line names something that is no key"),
+        ("correct:horse", "this line names something that is not a key"),
         (json.dumps({"name": "x"}), "holds no key"),
         (json.dumps({"key": 3}), "must be a JSON array"),
         (f'["{TEXT}"', "is not JSON"),

@@ -103,7 +103,7 @@ def test_nobody_sees_the_tags_that_only_nodes_need() -> None:
 
 
 def test_the_tag_of_replicated_state_is_no_tag_of_a_program() -> None:
-    with pytest.raises(ConfigError, match="tags: the tag 'gs' is taken"):
+    with pytest.raises(ConfigError, match="tags: the tag 'gs' is reserved"):
         gossip.Node("a", state=True, tags={"gs": "2"})
     assert gossip.Node("a", tags={"gs": "2"}).tags == {"gs": "2"}
 

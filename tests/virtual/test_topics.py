@@ -247,7 +247,7 @@ async def test_the_log_says_once_that_a_member_takes_no_connection(world, caplog
     host.node._driver._port.server.close()
     async with gossip.Node("a", topics=True):
         await asyncio.sleep(10 * bounds.UNREACHED_SECONDS)
-    assert caplog.text.count("a: no topics with b: it takes no connection") == 1
+    assert caplog.text.count("a: no topics with b: it does not accept connections") == 1
 
 
 @gossip.sim.test

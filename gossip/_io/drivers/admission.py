@@ -57,11 +57,11 @@ class Admission:
         try:
             allowed = await self._verdict(member)
         except TimeoutError:
-            name, text = printable(member.name), "accept_member did not answer about %s; refused"
+            name, text = printable(member.name), "accept_member did not answer for %s; refused"
             _log.error(text, name)
         except Exception:
             name = printable(member.name)
-            _log.exception("accept_member raised about %s; it is refused", name)
+            _log.exception("accept_member raised an exception for %s; it is refused", name)
         self._answer(member, allowed)
 
     async def _verdict(self, member: Member) -> bool:

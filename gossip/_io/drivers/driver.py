@@ -469,7 +469,7 @@ class Driver:
 
     def _on_beat(self, late: float) -> None:
         if late > bounds.LATE_SECONDS:
-            text = f"the process or its event loop stood still for {late:.1f} s"
+            text = f"the process or its event loop stalled for {late:.1f} s"
             self.problems.note("late", "", text)
         lost = self.sockets.lost_in_kernel()
         if lost > self._lost_in_kernel:
@@ -525,8 +525,8 @@ class Driver:
                 text = f"packets of more than {size} bytes are lost on the way to it"
                 self.problems.note("mtu", member.name, text)
             case ("pushed", claimed, own, refused):
-                text = "a peer speaks of incarnation %d of this node, which is at %d: %s"
-                why = "refused" if refused else "a former run, a wrong clock, or made up"
+                text = "a peer reports incarnation %d of this node, which is at %d: %s"
+                why = "refused" if refused else "an earlier run, a wrong clock, or a forged message"
                 self.reporter.write(
                     logging.WARNING, "pushed", time.monotonic(), text, claimed, own, why
                 )

@@ -49,7 +49,9 @@ async def driver_at(config: Config, make: Make) -> tuple[Driver, Neighbour | Non
             return _at_a_free_port(config, make), neighbour
         if loop.time() > end:
             silent = " or ".join(map(str, neighbour.places or [place]))
-            raise _taken(place, f"cannot bind {place}: it is taken, and nobody listens at {silent}")
+            raise _taken(
+                place, f"cannot bind {place}: it is taken, and nothing listens at {silent}"
+            )
         await asyncio.sleep(bounds.NEIGHBOUR_PAUSE)  # it has only begun to start, or ends
 
 
@@ -110,7 +112,7 @@ class Neighbour:
                 if report.reached:
                     break  # others know it by another address
                 (contact,) = report.seeds[0].contacts
-                raise self._stranger(f"somebody who cannot be joined: {contact.error}")
+                raise self._stranger(f"a process that cannot be joined: {contact.error}")
             if not report.reached and not await self.listens():
                 return  # it has just ended; `watch` finds the next one
             await asyncio.sleep(bounds.NEIGHBOUR_PAUSE)
@@ -127,7 +129,7 @@ class Neighbour:
         for each in driver.layer.members():
             if each.status == "alive" and not is_loopback(each.address.host):
                 text = f"a node with members on other machines, such as {each}"
-                raise self._stranger(f"{text}: bind an address that they reach")
+                raise self._stranger(f"{text}: bind an address that they can reach")
 
     def _stranger(self, whose: str) -> BindError:
         return _taken(self._place, f"cannot bind {self._place}: it is taken by {whose}")
@@ -151,5 +153,5 @@ class Neighbour:
 def _taken(place: Address, text: str) -> BindError:
     """The error, with the process that has the port."""
     holder, again = holder_of(place), started_again(place, os.environ)
-    told = [text, f"the port is that of {holder}" if holder else None, again]
+    told = [text, f"the port belongs to {holder}" if holder else None, again]
     return BindError(errno.EADDRINUSE, "; ".join(filter(None, told)))

@@ -56,7 +56,9 @@ class Recorder:
     def _read(self) -> tuple[Replayed, Snapshot]:
         path, rejoin = self._file.path, self._rejoin_after_leave
         if is_empty(path):
-            _log.warning("%s: the snapshot %s is empty: it knows only its seeds", self._node, path)
+            _log.warning(
+                "%s: the snapshot %s is empty: the node knows only its seeds", self._node, path
+            )
         try:
             data = self._file.read(SNAPSHOT_BYTES)
         except OSError as error:
@@ -74,7 +76,7 @@ class Recorder:
             _log.error(text, self._node, path, path)
             before, data = Replayed(), b""
         if before.foreign:
-            text = f"{path} is no snapshot, and was not changed; choose another name"
+            text = f"{path} is not a snapshot, and was not changed; choose another name"
             raise ConfigError({"snapshot_path": text})
         return before, Snapshot(before, len(data), rejoin_after_leave=rejoin)
 
@@ -155,5 +157,5 @@ class Recorder:
 
 def _cause_of(error: BaseException) -> str:
     if isinstance(error, FileNotFoundError):
-        return "its folder is not there: make it"
+        return "its folder does not exist: create it"
     return getattr(error, "strerror", None) or str(error) or type(error).__name__

@@ -360,7 +360,7 @@ class SerfLayer(Layer[Query]):
         verdict = conflict.count_votes(answers.values(), host.address)
         stays = verdict.stays(host.core.was_first)
         text = "%d of %d members know this node by its name; %s"
-        outcome = "it keeps it" if stays else "it closes: another node has the name"
+        outcome = "it keeps the name" if stays else "it closes: another node has the name"
         counts = (verdict.matching, verdict.answers)
         host.reporter.write(logging.ERROR, "vote", time.monotonic(), text, *counts, outcome)
         if not stays:

@@ -66,8 +66,11 @@ class ThreadDriver(Driver):
             raise BindError(error.errno, text) from error
         self._stop: weakref.finalize[[Worker, threading.Thread, int], ThreadDriver] | None = None
         if aead.needs_gil and keyring.keys:
-            text = "%s: packets are sealed by %s, which needs the GIL: the node is only as quick as"
-            _log.warning(text + " the interpreter lets it be", name, aead.name)
+            text = (
+                "%s: packets are encrypted by %s, which needs the GIL: the node answers only as "
+                "fast as"
+            )
+            _log.warning(text + " the interpreter allows", name, aead.name)
 
     def _copy_packets_to(self, trace: Trace) -> None:
         super()._copy_packets_to(trace)

@@ -100,11 +100,12 @@ class Whereabouts:
 
     def elsewhere(self, member: Member, source: str) -> None:
         """A member does not answer at its address, but pings this node from another one."""
-        detail = f"it does not answer at {member.address}, and speaks from {source}"
+        detail = f"it does not answer at {member.address}, and its packets come from {source}"
         self._node.hub.history.elsewhere(member.name, detail)
         text = (
-            f"{member.name} does not answer at {member.address}, where it says that it is; its "
-            f"packets come from {source}: set `advertise` there to an address that the others reach"
+            f"{member.name} does not answer at {member.address}, its advertised address; its "
+            f"packets come from {source}: set `advertise` on that node to an address that the "
+            "others can reach"
         )
         self._warn(member.name, member.address, text)
 
@@ -123,8 +124,8 @@ class Whereabouts:
         # One that was started earlier may have ended, and this node has its place.
         lives = isinstance(event, MemberRefuted) or own is None or member.incarnation >= own[6]
         text = (
-            f"{member.name} says that it is at {member.address}, the same address as this node: "
-            "set `advertise` in both to addresses that the others reach"
+            f"{member.name} advertises {member.address}, the same address as this node: set "
+            "`advertise` on both to addresses that the others can reach"
         )
         blame = partial(self._warn, member.name, member.address, text) if lives else _nobody
         if self._free and self._seed is not None:
@@ -155,9 +156,10 @@ class Whereabouts:
             self._move(host, introduced=True)
         else:
             text = (
-                f"no member reaches this node at {here}, where it says that it is; its packets "
-                f"come from {host}: set `advertise` to an address that the others reach; if that "
-                f"is not of this machine, forward its port {here.port} to this node, UDP and TCP"
+                f"no member reaches this node at {here}, its advertised address; its packets come "
+                f"from {host}: set `advertise` to an address that the others can reach; if that "
+                f"address is not on this machine, forward its port {here.port} to this node, UDP "
+                "and TCP"
             )
             self._warn(node.name, here, text)
 
@@ -187,10 +189,10 @@ class Whereabouts:
         node.pump()
         now = time.monotonic()
         if not introduced:
-            text = "at %s, through which it speaks to its pool, and not at %s"
+            text = "advertises %s, the address through which it talks to its pool, instead of %s"
             node.reporter.write(logging.INFO, "moved", now, text, to, before)
             return
-        text = "nobody reaches this node at %s: from now on it says that it is at %s"
+        text = "no member reaches this node at %s: from now on it advertises %s"
         node.reporter.write(logging.WARNING, "moved", now, text, before, to)
         node.loop.call_later(self._patience_ns / 1e9, self._look_back, to)
         if self._seed is not None:  # gossip may not get there
@@ -203,8 +205,8 @@ class Whereabouts:
         if node.closed or node.address != moved_to or node.core.pinged or self._local:
             return
         text = (
-            f"nobody reaches this node at {moved_to} either, from where its packets come: forward "
-            f"that port to this node, UDP and TCP, or set `advertise`"
+            f"no member reaches this node at {moved_to} either, where its packets come from: "
+            "forward that port to this node, UDP and TCP, or set `advertise`"
         )
         self._warn(node.name, moved_to, text)
 

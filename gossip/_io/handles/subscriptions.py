@@ -240,7 +240,7 @@ class EventsOnly(Subscription[E]):
         if not self._warned:
             self._warned = True
             kinds = ", ".join(kind.__name__ for kind in self._types)
-            text = "a reader of %s lost %d events; one that asks for EventsLost is told each time"
+            text = "a reader of %s lost %d events; ask for EventsLost to be notified each time"
             _log.warning(text, kinds, count)
         return None
 

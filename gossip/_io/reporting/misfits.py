@@ -17,8 +17,8 @@ from gossip.members import Address
 _THEY_SAY = "remote error: "
 
 STANDS_STILL = (
-    "it answers pings, but its event loop stands still: something blocks it, or it runs in "
-    "IPython, whose loop rests between two cells: use gossip.blocking.Node there"
+    "it answers pings, but its event loop is stalled: something blocks it, or it runs in IPython, "
+    "whose loop does not run between cells: use gossip.blocking.Node there"
 )
 
 _KEY_HERE = "this node has a key, and that one has none: give both the same"
@@ -30,9 +30,10 @@ _REMEDIES = {
     "unencrypted": _KEY_HERE,
     "unlabelled": "it has no label, and this node has one: give both the same",
     "other_label": "it has another label than this node: give both the same",
-    "unanswered": "it may have another label than this node, or be no node at all",
+    "unanswered": "it may have another label than this node, or not be a node at all",
     "other_protocol": (
-        "a seed is the address of a gossip node, and a gossip port is for gossip nodes"
+        "a seed must be the address of a gossip node, and only gossip nodes should connect to a "
+        "gossip port"
     ),
     "bare": "",  # the error itself says what to do
     "versions": "use the same kind and protocol versions in all programs",
@@ -71,7 +72,7 @@ def explained(error: str) -> str:
     if fault_of(error) == "timed_out":
         return (
             f"{error} (it accepted the connection but did not answer: is this the port of a "
-            "gossip node? If so, its event loop stands still)"
+            "gossip node? If so, its event loop is stalled)"
         )
     what = remedy(error)
     return f"{error} ({what})" if what else error

@@ -68,7 +68,7 @@ class Reporter:
             case MemberRefuted(member):
                 self.write(logging.INFO, "refuted", now, "%s refuted the suspicion", member.name)
             case MemberFailed(member, restarted=True):
-                text = "%s was restarted: what its former run knew is gone"
+                text = "%s was restarted: the state of its previous run is lost"
                 self.write(logging.WARNING, "restarted", now, text, member.name)
             case MemberFailed(member, by, confirmations, suspect_for, cause):
                 why = {"crashed": ": it crashed", "silent": ": it was silent", None: ""}[cause]
@@ -140,9 +140,9 @@ class Reporter:
     def excused(self, member: Member, seconds: int, now: float) -> None:
         """Refused packets made a member look crashed, but it is alive."""
         text = (
-            "%s lives, though packets and connections to %s are refused: for %d minutes only its "
-            "silence counts; is that its address, is the port forwarded to it, and do firewalls "
-            "let UDP and TCP pass?"
+            "%s is alive, although packets and connections to %s are refused: for %d minutes only "
+            "silence counts as a sign of failure; is that its address, is the port forwarded to "
+            "it, and do firewalls let UDP and TCP pass?"
         )
         facts = member.name, member.address, seconds // 60
         self.write(logging.WARNING, "excused", now, text, *facts)

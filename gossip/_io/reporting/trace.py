@@ -145,7 +145,7 @@ def _open(path: Path) -> int:
             b"",
             _BEGIN,
         ):
-            raise ValueError(f"{path} exists and is no packet trace; choose another name")
+            raise ValueError(f"{path} exists and is not a packet trace; choose another name")
         if facts.st_uid != os.geteuid():
             raise ValueError(f"{path} belongs to another user, who could read it")
         os.fchmod(descriptor, 0o600)

@@ -76,7 +76,7 @@ MEANINGLESS: Mapping[str, str] = {
             advertise_addr_wan_ipv6 gossip_wan reconnect_timeout_wan retry_interval_wan
             retry_max_wan serf_wan_allowed_cidrs""",
         "give event_handlers": "watches",
-        "give probe_interval, suspicion_mult and the others by themselves": "gossip_lan",
+        "set probe_interval, suspicion_mult and the others individually": "gossip_lan",
         "": """
             acl_agent_master_token acl_agent_token acl_down_policy acl_enable_key_list_policy
             acl_master_token acl_replication_token acl_token acl_ttl advertise_reconnect_timeout
@@ -190,7 +190,9 @@ def _hosts(seeds: object, place: str, found: Findings) -> object:
     if not isinstance(seeds, list):
         return seeds
     asked = [seed for seed in seeds if isinstance(seed, str) and "=" in seed]
-    found.left_out += (f"{place}: {seed!a:.60} finds nobody here: name hosts" for seed in asked)
+    found.left_out += (
+        f"{place}: {seed!a:.60} cannot be used to find seeds here: list the hosts" for seed in asked
+    )
     return [filled(seed) for seed in seeds if seed not in asked]
 
 

@@ -76,7 +76,7 @@ def read_all(files: Iterable[str], folders: Iterable[str], found: Findings) -> I
             continue
         paths += (path for path in inside if path.suffix.lower() in _READERS)
         found.warnings += (
-            f"{path} is not read, because it is not called .json, .hcl or .toml"
+            f"{path} is not read, because its name does not end in .json, .hcl or .toml"
             for path in inside
             if path.suffix.lower() not in _READERS and not path.name.startswith(".")
         )

@@ -130,7 +130,7 @@ def judge(
     usual = _usual(values, kind, is_encrypted, found.warnings)
     own = Own(**{**usual, **own_values})
     if own.identity and own.rpc_addr and not own.rpc_auth_file:
-        text = "with --identity, commands need rpc_auth_file: they read the pool's key"
+        text = "with --identity, commands need rpc_auth_file: they can read the pool's key"
         fault("rpc_addr" if "rpc_addr" in values else "rpc_auth", text)
     scripts = own.enable_local_script_checks or own.enable_script_checks
     settings = Settings(
@@ -168,7 +168,7 @@ def _usual(
     if "http" in usual and values.get("enable_script_checks") and not values.get("http_token_file"):
         usual -= {"http"}
         warnings.append(
-            "HTTP is not served, as every user of this machine could run programs by it: "
+            "HTTP is not served, as every user of this machine could run programs through it: "
             "give http_token_file"
         )
     is_guarded = is_encrypted or any(values.get(name) for name in _GUARDS)

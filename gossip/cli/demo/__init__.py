@@ -23,7 +23,7 @@ STEP_SECONDS_MIN = 1.0
 
 @click.command("demo")
 @click.option("--nodes", type=click.IntRange(3, 100), default=10, show_default=True)
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON object a line.")
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
 @click.pass_context
 def command(context: click.Context, nodes: int, as_json: bool) -> None:
     """Run a real cluster on 127.0.0.1: watch nodes join, send an event and a query, fail and leave.

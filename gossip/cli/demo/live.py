@@ -186,7 +186,7 @@ class LiveTable:
         """A row a member: what it holds each of the others to be."""
         label = len(nodes[0].name) + 1
         gap = " " if len(nodes) <= SPACED_MAX else ""
-        yield Text("Who holds whom alive:")
+        yield Text("Who sees whom as alive:")
         yield Text(f"{'':{label}} " + gap.join(each.name[-1] for each in nodes), "dim")
         for each in nodes:
             line = Text(f"{each.name:{label}}", "dim")

@@ -64,11 +64,11 @@ class Scenario:
         every, last, leaver = self.cluster.all, self.cluster.all[-1], self.cluster.all[-2]
         self.steps = (
             Step("start", f"{count} nodes open their sockets", 5.0, self._start),
-            Step("join", f"all join {every[0].name}; all shall see all", 12.0, self._join),
+            Step("join", f"all join {every[0].name}; each should see all others", 12.0, self._join),
             Step("update", f"{every[1].name} changes its tags", 8.0, self._update),
-            Step("event", f"{every[0].name} tells all with a user event", 8.0, self._event),
-            Step("query", f"{every[0].name} asks all with a query", 8.0, self._query),
-            Step("fail", f"{last.name} is killed without a word", 24.0, self._fail),
+            Step("event", f"{every[0].name} sends a user event to all", 8.0, self._event),
+            Step("query", f"{every[0].name} sends a query to all", 8.0, self._query),
+            Step("fail", f"{last.name} is killed without warning", 24.0, self._fail),
             Step("leave", f"{leaver.name} leaves with a goodbye", 8.0, self._leave),
         )
 
@@ -142,7 +142,7 @@ class Scenario:
     async def _push_pull(self, late: list[DemoNode]) -> None:
         """What each node does by itself every `push_pull_interval`, done now."""
         with_ = self.cluster.all[0]
-        text = f"gossip has missed {len(late)}, a push/pull tells them: {names(late)}"
+        text = f"gossip has missed {len(late)}, a push/pull updates them: {names(late)}"
         self._note(text, {"missed": [each.name for each in late]})
         self._reminders += len(late)
         for each in late:
@@ -208,7 +208,7 @@ class Scenario:
         twice = sum(len(each.told) - len({event.ltime for event in each.told}) for each in nodes)
         times = sorted(self._heard_at.values())
         half = f"half of them after {times[(len(times) - 1) // 2]:.2f} s"
-        text = f"{sender.name}'s event is with all {len(nodes)}, {half}"
+        text = f"{sender.name}'s event reached all {len(nodes)}, {half}"
         facts: dict[str, Fact] = {
             "node": sender.name,
             "times_sent": len(sent),
@@ -241,7 +241,7 @@ class Scenario:
         victim = self.cluster.all[-1]
         others, self._victim = self.cluster.up(without=victim), victim.name
         await victim.stop("killed")
-        self._note(f"{victim.name} closes its sockets without a word", {"node": victim.name})
+        self._note(f"{victim.name} closes its sockets without warning", {"node": victim.name})
 
         def failed(each: DemoNode) -> bool:
             return each.holds(victim.name) is Status.FAILED

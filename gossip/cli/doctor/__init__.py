@@ -18,7 +18,11 @@ from gossip.errors import UnknownMemberError
 
 @click.command("doctor")
 @click.argument("nodes", nargs=-1, metavar="[NODE]...")
-@click.option("--seed", metavar="HOST[:PORT]", help="Without an agent: can a node here join there?")
+@click.option(
+    "--seed",
+    metavar="HOST[:PORT]",
+    help="Without an agent: test whether a node on this machine could join this seed.",
+)
 @options.key_file
 @options.label
 @options.rpc
@@ -33,13 +37,13 @@ def command(
     key_file: str | None,
     label: str,
 ) -> None:
-    """Look for what is wrong with the agent's node and its paths to others; exit 1 if something is.
+    """Check the agent's node and its network paths to other members; exit 1 if something is wrong.
 
-    NODE...: only the paths to these. Each fault has a code. For a blocked path, the line below it
-    lets the packets pass a firewall of nftables; run it where it says.
+    NODE... checks only the paths to these members. Each fault has a code. Below a blocked path,
+    doctor prints the nftables command that lets the packets pass, and where to run it.
 
-    --seed needs no agent and joins nothing. It tries UDP, TCP, key, label and packet size at an
-    address. --key-file and --label belong to it.
+    --seed needs no agent and does not join the pool. It tests UDP, TCP, key, label and packet size
+    at an address. --key-file and --label apply only to --seed.
     """
     begun = time.monotonic()
     if seed is not None:

@@ -39,21 +39,25 @@ def judge(
     """What is wrong. answer: to a ping over TCP; size: of the largest ping that came back over UDP;
     bare: the answer without the label."""
     if "crypt" in answer:
-        remedy = "give --key-file the key of that pool" if key else "it wants a key: --key-file"
+        remedy = (
+            ("give the key of that pool with --key-file")
+            if key
+            else ("it needs a key: give --key-file")
+        )
         yield Finding("key", f"{answer}; {remedy}")
     elif answer == "closed":
-        text = "it closes the connection without a word: "
+        text = "it closes the connection without an answer: "
         if bare and bare != "closed":
             text += "it has no label; leave out --label"
         elif label:
-            text += "it has another label, or is no gossip node"
+            text += "it has another label, or is not a gossip node"
         else:
-            text += "it may have a label, so give --label; or it is no gossip node"
+            text += "it may have a label, so give --label; or it is not a gossip node"
         yield Finding("label", text)
     elif answer.startswith(NO_NODE):
         yield Finding("no-node", f"{answer}; a seed is the address of a gossip node")
     elif answer == outside.SILENT:
-        yield Finding("no-node", f"{answer}: it hangs, or is no gossip node")
+        yield Finding("no-node", f"{answer}: it hangs, or is not a gossip node")
     elif answer != "ack":
         line = "" if answer == "refused" else opened("tcp", address)
         yield Finding("tcp-out", f"TCP from here to {address}: {answer}", address.host, line)

@@ -11,7 +11,7 @@ from gossip.cli.asking import ask
 @click.command("top")
 @options.rpc
 def command(rpc: options.Rpc) -> None:
-    """Watch the members, services and traffic of a pool live. No key changes the pool.
+    """Watch the members, services and traffic of a pool live. The view is read-only.
 
     Needs textual: pip install textual
     """

@@ -177,7 +177,7 @@ class Top(App[None]):
     def hint(self) -> None:
         """The keys, and what hides members."""
         shown = f"  shown: {self.view.pattern}" if self.view.pattern else ""
-        self._keys.update("paused: p goes on" if self.paused else KEYS + shown)
+        self._keys.update("paused: p resumes" if self.paused else KEYS + shown)
 
     def action_filter(self) -> None:
         self._pattern.display = True

@@ -46,7 +46,7 @@ def explained(calls: Calls, source: str, destination: str) -> dict[str, Any]:
         "works": not fault,
         "steps": [{"passes": passes, "text": text} for passes, text in steps],
         "verdict": printable(
-            verdict if fault else f"Nothing here keeps {source} from {destination}."
+            verdict if fault else f"Nothing here keeps {source} from calling {destination}."
         ),
     }
 
@@ -79,7 +79,7 @@ def _steps(calls: Calls, source: Name, destination: Name) -> Iterator[Step]:
     if rule is not None:
         yield allowed, f"the rule `{printable(said(rule))}` decides"
     else:
-        yield allowed, f"no rule fits, and the default is {'allow' if allowed else 'deny'}"
+        yield allowed, f"no rule matches, and the default is {'allow' if allowed else 'deny'}"
     name = destination.service
     yield _of_takers(calls, name, f"start `gossip connect {name} --local PORT` beside it")
 

@@ -50,10 +50,10 @@ def of_rules(calls: Calls) -> Iterator[str]:
     if calls.book.unreadable:
         yield (
             "no key of --service-key-file has signed the rules of the pool, so every call is "
-            "refused: add the key that has, or make the rules again"
+            "refused: add the key that signed them, or create the rules again"
         )
     if calls.policy.service_key and calls.services.node.state.shared.find(INTENTION):
-        yield "the pool has rules that no agent has signed, and they do not count: make them again"
+        yield "the pool has rules that no agent has signed, so they are ignored: create them again"
 
 
 def _of_files(calls: Calls) -> Iterator[str]:
@@ -65,7 +65,10 @@ def _of_files(calls: Calls) -> Iterator[str]:
             yield printable(str(error))
             continue
         if leaf.end - datetime.now(UTC) < (leaf.end - leaf.begin) / 5:
-            yield f"the certificate of {name} ends at {leaf.end:%Y-%m-%d %H:%M} UTC: renew its file"
+            yield (
+                f"the certificate of {name} expires at {leaf.end:%Y-%m-%d %H:%M} UTC: renew its "
+                "file"
+            )
 
 
 def _of_agents(calls: Calls) -> Iterator[str]:
@@ -83,7 +86,10 @@ def _of_default(calls: Calls) -> Iterator[str]:
     for to in sorted({each.destination for each in rules if each.allowed} - {"*"}):
         if calls.intentions.decisive("*", to) is None:
             name = printable(to)
-            yield f"the rules that allow calls to {name} keep nobody out: add `deny * to {name}`"
+            yield (
+                f"the rules that allow calls to {name} do not block other callers: add `deny * to "
+                f"{name}`"
+            )
 
 
 def _listed(names: Iterable[str]) -> str:

@@ -78,7 +78,7 @@ def _leaf_in(text: bytes, name: Name, roots: list[x509.Certificate]) -> Leaf:
     if [*map(name_in, names.get_values_for_type(x509.UniformResourceIdentifier))] != [name]:
         raise ValueError(f"its only URI must be {name.uri}")
     if private.public_key() != first.public_key():
-        raise ValueError("its private key is that of another certificate")
+        raise ValueError("its private key belongs to another certificate")
     is_rooted = any(_is_issued(chain[-1], root) for root in roots)
     if not is_rooted or not all(_is_issued(*pair) for pair in pairwise(chain)):
         raise ValueError("no root of service_roots_file has signed it")

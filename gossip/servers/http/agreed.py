@@ -148,9 +148,9 @@ async def _carried_out(keys: KV, step: Step) -> bool:
 def _number(value: object, name: str) -> int:
     text = str(value)
     if type(value) not in (int, str) or not (text.isascii() and text.isdigit()):
-        raise Refusal(400, f"{name} is a number of 64 bits")
+        raise Refusal(400, f"{name} must be a 64-bit number")
     if len(text) > 20 or int(text) >= 1 << 64:
-        raise Refusal(400, f"{name} is a number of 64 bits")
+        raise Refusal(400, f"{name} must be a 64-bit number")
     return int(text)
 
 
@@ -233,7 +233,7 @@ def _seconds(value: object, default: float) -> float:
             return value if abs(value) < 1000 else value / 1e9
         return duration(str(value))
     except (ValueError, OverflowError):
-        raise Refusal(400, f"{str(value)[:100]!a} is no duration: write it like 10s") from None
+        raise Refusal(400, f"{str(value)[:100]!a} is not a duration: write it like 10s") from None
 
 
 async def _destroy(pool: Pool, request: Request) -> bool:

@@ -218,11 +218,11 @@ async def _received(request: web.BaseRequest, most: int) -> bytes:
             parts.append(part)
             size += len(part)
             if size > most:
-                raise Refusal(413, f"what was sent is too large: at most {most} bytes fit")
+                raise Refusal(413, f"the request body is too large: at most {most} bytes fit")
     except TimeoutError:
         raise Refusal(408, f"nothing more came for {PART_SECONDS:g} s") from None
     except web.RequestPayloadError as error:
-        raise Refusal(400, f"what was sent cannot be read: {error}") from None
+        raise Refusal(400, f"the request body cannot be read: {error}") from None
 
 
 def _pair(text: str) -> tuple[str, str]:

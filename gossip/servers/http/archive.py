@@ -49,12 +49,12 @@ def unpacked(data: bytes, most: int) -> list[dict[str, Any]]:
                 file = archive.extractfile(entry)
                 files[entry.name] = b"" if file is None else file.read()
     except (tarfile.TarError, OSError, EOFError, ValueError) as error:
-        raise Refusal(400, f"this is no snapshot, or a damaged one: {error}") from None
+        raise Refusal(400, f"this is not a snapshot, or it is damaged: {error}") from None
     state = files.get("state.bin", b"")
     if f"{sha256(state).hexdigest()}  state.bin\n".encode() not in files.get("SHA256SUMS", b""):
-        raise Refusal(400, "the snapshot is damaged: its content does not have its checksum")
+        raise Refusal(400, "the snapshot is damaged: its content does not match its checksum")
     first, _, rest = state.partition(b"\n")
     if first != json.dumps({"format": FORMAT}).encode():
-        text = "this snapshot is not from gossip-core: take keys along by `consul kv export`"
+        text = "this snapshot is not from gossip-core: move the keys with `consul kv export`"
         raise Refusal(400, text)
     return [json.loads(line) for line in rest.splitlines()]

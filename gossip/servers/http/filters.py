@@ -208,13 +208,13 @@ def _equals(kind: Kind, text: str) -> Test:
 
 def _contains(kind: Kind, wanted: str) -> Test:
     if kind is not str and kind != (str,) and not _is_map(kind):
-        raise _fault("`in` and `contains` are for texts, lists of texts, and maps")
+        raise _fault("`in` and `contains` are for strings, lists of strings, and maps")
     return lambda value: value is not None and wanted in value
 
 
 def _is_empty(kind: Kind) -> Test:
     if kind is not str and not isinstance(kind, tuple) and not _is_map(kind):
-        raise _fault("only texts, lists and maps can be empty")
+        raise _fault("only strings, lists and maps can be empty")
     return lambda value: not value
 
 
@@ -224,6 +224,6 @@ def _is_map(kind: Kind) -> bool:
 
 def _matches(kind: Kind, pattern: str) -> Test:
     if kind is not str:
-        raise _fault("`matches` is for texts")
+        raise _fault("`matches` is for strings")
     has = searcher(pattern)
     return lambda value: value is not None and has(value)

@@ -56,7 +56,7 @@ def _matching(calls: Calls, request: Request) -> Any:
     """Those that can decide about calls from, or to, a service."""
     by, names = request.query.get("by"), request.query.getall("name", [])
     if by not in ("source", "destination") or not names:
-        raise Refusal(400, "say what is matched: ?by=source&name=web, or by=destination")
+        raise Refusal(400, "say what to match: ?by=source&name=web, or by=destination")
     rules, found = calls.intentions.all(), {}
     for name in names:
         wanted = _service(name).lower(), "*"
@@ -158,10 +158,10 @@ async def _authorize(pool: Pool, request: Request) -> Any:
     pool.desk.check_joined()  # after a restart it knows no rules yet
     name = name_in(uri) if _can_sign(calls) else None
     if name is None and _can_sign(calls) and _is_ours(found[1]):
-        reason = "the trust domain of the certificate does not fit its datacentre and service"
+        reason = "the trust domain of the certificate does not match its datacentre and service"
         return {"Authorized": False, "Reason": reason}
     allowed, rule = calls.decide(name or unquote(found[2]), target)
-    reason = "no intention fits, so the default counts"
+    reason = "no intention matches, so the default applies"
     if rule is not None:
         reason = f"the intention {rule.source} => {rule.destination} (precedence {rule.precedence})"
     return {"Authorized": allowed, "Reason": reason}

@@ -148,13 +148,13 @@ async def put(pool: Pool, request: Request) -> bool:
     try:
         data = coded(request.body, int(request.query.get("flags") or "0"))
     except ValueError:
-        raise Refusal(400, "flags is a number of 64 bits") from None
+        raise Refusal(400, "flags must be a 64-bit number") from None
     try:
         pool.shared[KEY + request.rest] = data
     except gossip.ArgumentError as error:
         if len(data) <= SMALL_BYTES_MAX:
             raise
-        raise Refusal(413, f"Value exceeds what all members take: {error}") from None
+        raise Refusal(413, f"Value exceeds the size that all members accept: {error}") from None
     return True
 
 
@@ -185,7 +185,7 @@ def _check(pool: Pool, request: Request) -> None:
         if name in request.query:
             raise Refusal(
                 501,
-                f"{name} needs a majority that agrees, as two agents could both be told true: "
+                f"{name} needs a majority that agrees, or two agents could both answer true: "
                 f"write without {name}, or start the agents with --raft",
             )
 

@@ -96,14 +96,16 @@ async def _leave(pool: Pool, request: Request) -> None:
 
 async def _reload(pool: Pool, request: Request) -> None:
     if pool.desk.reload is None:
-        raise Refusal(501, "this agent has no files that it could read again")
+        raise Refusal(501, "this agent has no configuration files to reload")
     await reload(pool.desk)
 
 
 async def _metrics(pool: Pool, request: Request) -> Reply:
     wanted = request.query.get("format") == "prometheus"
     if not (wanted or any(kind in request.accept for kind in _OF_PROMETHEUS)):
-        raise Refusal(501, "metrics are only there for Prometheus: add ?format=prometheus")
+        raise Refusal(
+            501, "metrics are available only in Prometheus format: add ?format=prometheus"
+        )
     if pool.metrics is None:
         text = "metrics need prometheus-client: pip install prometheus-client where the agent runs"
         raise Refusal(501, text)

@@ -129,7 +129,7 @@ def _report(pool: Pool, request: Request, status: str, output: str) -> None:
     id = request.rest
     _known_check(pool, request, id)
     if pool.services.own_checks[id].type != TTL.type:
-        text = "the agent finds out by itself how the service is"
+        text = "the agent runs this check itself"
         raise Refusal(500, f"CheckID {_quoted(id)} does not have associated TTL: {text}")
     pool.services.report(id, status, output)
 

@@ -82,7 +82,7 @@ class Page:
     async def answer(self, request: web.BaseRequest, path: str) -> web.StreamResponse:
         """path: what follows `/ui`."""
         if request.method not in ("GET", "HEAD"):
-            raise Refusal(405, "the page is only read: use GET")
+            raise Refusal(405, "the page is read-only: use GET")
         name = path.removeprefix("/") or "index.html"
         if name == STREAM and request.method == "GET":
             return await self._stream(request)

@@ -22,7 +22,7 @@ def searcher(pattern: str) -> Callable[[str], bool]:
     try:
         search = re2.compile(_bytes(pattern), options).search
     except re2.error:
-        raise Refusal(400, f"{pattern[:100]!a} is no pattern that RE2 knows") from None
+        raise Refusal(400, f"{pattern[:100]!a} is not a valid RE2 pattern") from None
     return lambda text: search(_bytes(text)) is not None
 
 

@@ -48,7 +48,7 @@ def waiting(query: Mapping[str, str]) -> tuple[int, float]:
     """The index that a client knows, 0 for none, and for how many seconds it waits."""
     text, time = query.get("index") or "0", query.get("wait")
     if not (text.isascii() and text.isdigit() and len(text) <= 20):
-        raise Refusal(400, "Invalid index: it is the number that X-Consul-Index had")
+        raise Refusal(400, "Invalid index: give the number from X-Consul-Index")
     try:
         seconds = duration(time) if time else WAIT
     except ValueError:
@@ -60,7 +60,7 @@ def check_size(value: bytes, most: int) -> None:
     """Refuses a value that is too long, in words that clients of Consul know: some then write it in
     pieces."""
     if len(value) > most:
-        text = f"Value exceeds {most} bytes: what was sent is too large, with {len(value)} bytes"
+        text = f"Value exceeds {most} bytes: the request body is too large, with {len(value)} bytes"
         raise Refusal(413, text)
 
 
@@ -96,7 +96,7 @@ def parsed(data: bytes) -> Any:
     except RecursionError:
         raise Refusal(400, "Request decode failed: it is nested too deeply") from None
     except ValueError as error:
-        raise Refusal(400, f"Request decode failed: it is no JSON: {error}") from None
+        raise Refusal(400, f"Request decode failed: it is not JSON: {error}") from None
 
 
 def body(data: bytes, block: Block) -> dict[str, Any]:

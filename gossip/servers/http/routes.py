@@ -41,19 +41,20 @@ WITH_GROUP: Routes = {**ROUTES, **agreed.ROUTES}
 """Those of an agent that is given a group."""
 
 _NEEDS_AGREEMENT = "needs a majority that agrees: start the agents with --raft"
-_NO_MESH = "is not there: it is for Envoy, and for parts of Consul's mesh that are not here"
-_EDITION = "is not there: it is for Consul Enterprise"
+_NO_MESH = "is not supported: it is for Envoy, and for parts of Consul's mesh that this agent lacks"
+_EDITION = "is not supported: it is for Consul Enterprise"
 MISSING: Mapping[str, str] = {
     **dict.fromkeys(("session/", "txn"), _NEEDS_AGREEMENT),
-    "acl/": "is not there: an agent has one token, which may do everything",
-    "agent/token/": "is not there: an agent has one token, which may do everything",
-    "agent/monitor": "is not there: use `gossip monitor`",
-    "agent/host": "is not there: use the tools of the machine",
+    "acl/": "is not supported: an agent has one token, which may do everything",
+    "agent/token/": "is not supported: an agent has one token, which may do everything",
+    "agent/monitor": "is not supported: use `gossip monitor`",
+    "agent/host": "is not supported: use the tools of the machine",
     **dict.fromkeys(
-        ("query", "query/"), "is not there, as there are no prepared queries: use health/service/"
+        ("query", "query/"),
+        "is not supported, as there are no prepared queries: use health/service/",
     ),
-    "coordinate/": "is not there: nodes measure their distances themselves",
-    "operator/": "is not there: there are no servers to look after",
+    "coordinate/": "is not supported: nodes measure their distances themselves",
+    "operator/": "is not supported: there are no servers to manage",
     **dict.fromkeys(("partition", "partition/", "namespace/", "namespaces"), _EDITION),
     **dict.fromkeys(
         (

@@ -166,7 +166,7 @@ class Elsewhere(Closing):
                 _log.warning("%s: %s", why, str(error) or "it took too long")
                 self._silent.add(gateway.name)
             if question.method != "GET" and not isinstance(error, _NOT_SENT):
-                text = f"{why}: perhaps it has carried out the request, and perhaps not"
+                text = f"{why}: it may or may not have carried out the request"
                 raise Refusal(500, text) from None
             return None
         finally:

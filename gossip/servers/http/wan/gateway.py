@@ -150,7 +150,7 @@ async def open_doors(
 
         at, trust = gossip.Address(here.config.bind_address.host, 0), trust_of(here.keyring, "lan")
         if trust is None and not ip_address(at.host).is_loopback:
-            text = "%s: other agents do not reach other datacentres through this one: give key_file"
+            text = "%s: other agents cannot reach other datacentres through this one: give key_file"
             _log.warning(text, here.name)
         else:
             inner = GatewayServer(served, resolver, at, trust, datacenter, elsewhere)

@@ -74,7 +74,9 @@ def _first_spellings(calls: Calls, names: Iterable[str], spelt: dict[str, str]) 
             continue
         first = spelt.setdefault(name.lower(), name)
         if first != name:
-            calls.warn(f"calls of the datacentre {name} are refused, as there is {first} already")
+            calls.warn(
+                f"calls of the datacentre {name} are refused, because {first} exists already"
+            )
         elif name.lower() != calls.policy.datacenter:
             found.append(name)
     return found
@@ -100,7 +102,7 @@ async def _of_gateway(calls: Calls, elsewhere: Elsewhere) -> Roots:
     told = json.loads((await elsewhere.ask(here, Question(target, seconds=ANSWERING))).body)
     text, keys = told["Roots"], calls.service_keys
     if keys and not is_sealed(told["Seal"].encode(), text.encode(), keys(), f"roots {nonce!a}"):
-        calls.warn("the roots of other datacentres do not count: a gateway lacks the service key")
+        calls.warn("the roots of other datacentres are ignored: a gateway lacks the service key")
         return {}
     return {name: list(map(str, pems)) for name, pems in json.loads(text).items()}
 

@@ -1,1 +1,1 @@
-"""Benchmarks. `ci/run bench` runs them and holds them to targets.toml."""
+"""Benchmarks. `ci/run bench` runs them and checks them against targets.toml."""

@@ -65,7 +65,7 @@ class Agent:
 
 
 def shown(seconds: float) -> str:
-    """With two digits."""
+    """Rounded to two digits."""
     seconds = float(f"{seconds:.2g}")
     return f"{seconds:g} s" if seconds >= 1 else f"{seconds * 1000:g} ms"
 
@@ -103,7 +103,7 @@ def agent(services: Sequence[Mapping[str, object]] = ()) -> Iterator[Agent]:
 
 
 def of_services(count: int) -> Costs:
-    """A fifth of them are instances of one service."""
+    """Measures an agent with `count` services; a fifth of them are instances of one service."""
     names = ["web" if number % 5 == 0 else f"service-{number}" for number in range(count)]
     with agent([{"name": name, "id": f"{at}", "port": 80} for at, name in enumerate(names)]) as a:
 
@@ -164,7 +164,7 @@ SIZES: Mapping[str, tuple[Callable[[int], Costs], int]] = {
 
 
 def table(share: float = 1.0) -> str:
-    """share: of the sizes."""
+    """Measures every size, scaled by `share`, and returns the table."""
     text = HEAD
     for what, (measure, size) in SIZES.items():
         count = round(size * share)

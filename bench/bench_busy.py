@@ -1,4 +1,5 @@
-"""A node beside a Python thread that burns CPU: one ping every 10 ms, and when it is answered."""
+"""A node beside a Python thread that burns CPU: one ping every 10 ms, and how long each answer
+takes."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""A million datagrams that no peer would send, at full speed, beside a peer that wants to be heard.
+"""A million datagrams that no peer would send, at full speed, while a real peer pings the node.
 
-The kernel drops what the node does not get to, pings of its peer among them.
+The kernel drops what the node cannot read in time, including pings of its peer.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def garbage() -> list[bytes]:
 
 
 def strangers() -> list[bytes]:
-    """Pings from nobody that we know, at addresses where nobody is."""
+    """Pings from unknown senders, at addresses where nothing listens."""
     body = {"Node": packets.NODE, "SourceAddr": packets.ADDRESS, "SourcePort": 9}
     return [
         encode_message("ping", body | {"SeqNo": n, "SourceNode": f"nobody-{n}"})
@@ -56,7 +56,7 @@ def test_a_flood(
     node = lab.ours(quiet=False, max_members=MEMBERS, times_callbacks=True)
     peer = lab.ours(name="peer", quiet=False, join=node.port)
     with lab.running(node, peer):
-        node.blast(load, DISTINCT, 0)  # tables and buffers have their size then
+        node.blast(load, DISTINCT, 0)  # lets tables and buffers grow to full size
         assert peers_see_one_another(node, peer)
         before = node.rss()
 

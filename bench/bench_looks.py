@@ -1,4 +1,4 @@
-"""What a service asks its node for each request, beside a look into a dictionary."""
+"""What a service asks its node for each request, compared with a dictionary lookup."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def alive(number: int) -> bytes:
 
 
 def ratio(look: Callable[[], object], known: dict[str, Any]) -> float:
-    """Over a look into a dictionary, in turn: a processor changes its clock. Of each the best round
-    counts, as other programs of the machine only add to it."""
+    """The cost of `look` divided by that of a dictionary lookup. The two alternate, because the
+    CPU's clock speed varies. The best round of each counts, since other programs only add time."""
     ours, least = [], []
     for _ in range(20):
         ours.append(timeit.timeit(look, number=200))
@@ -42,7 +42,8 @@ def ratio(look: Callable[[], object], known: dict[str, Any]) -> float:
 
 
 async def costs() -> dict[str, float]:
-    """Each over that into a dictionary. Half of the members have the role; none changes."""
+    """Each cost relative to a dictionary lookup. Half of the members have the role, and no member
+    changes."""
     settings: dict[str, Any] = {"tags": TAGS[0], "state": True, "driver": "asyncio"}
     async with gossip.Node("a", bind="127.0.0.1:0", **settings) as node, Services(node) as services:
         for number in range(INSTANCES):

@@ -16,7 +16,7 @@ MEMBERS = 10_000
 
 
 def merging(node: Swim, reply: bytes, members: int) -> Callable[[], float]:
-    """ns a state, for a reply to a push/pull of ours that comes in one piece."""
+    """ns per member state, for a reply to our push/pull that arrives in one piece."""
 
     def run() -> float:
         node.join(cores.IP, packets.PORT, b"", cores.START_NS)

@@ -15,7 +15,7 @@ BODY = bytes(135)  # as long as an alive with 64 bytes of metadata
 
 
 def filling(depth: int) -> Callable[[], float]:
-    """ns a packet, from a queue that holds so many items now and is never sent empty."""
+    """ns per packet, from a queue that starts with this number of items and never runs empty."""
     queue = BroadcastQueue()
     limit = retransmit_limit(4, depth)
     for number in range(depth):

@@ -19,7 +19,7 @@ KEYS = [f"user:{number}" for number in range(1000)]
 
 
 async def ours(members: int) -> float:
-    """Nanoseconds a lookup, of a node that has heard of so many members."""
+    """Nanoseconds per lookup, on a node that knows this number of members."""
     async with gossip.Node("0", bind="127.0.0.1:0") as node:
         ring = gossip.Ring(node, where={})
         for number in range(1, members):
@@ -36,8 +36,8 @@ def per_key(owner: Any) -> float:
 
 
 def kinship(members: int) -> float:
-    """The same of kinship, in a process of its own. Its members are made before, once, where a real
-    cluster makes them for each lookup."""
+    """The same for kinship, in a process of its own. Its members are created once in advance,
+    whereas a real cluster creates them for each lookup."""
     path = {"PYTHONPATH": str(lab.BIN / "kinship")}
     command = [sys.executable, "-P", "-c", KINSHIP, str(members)]
     return float(subprocess.run(command, env=path, check=True, capture_output=True).stdout)

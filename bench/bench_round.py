@@ -1,6 +1,6 @@
 """A probe tick and a gossip tick of a node with 10,000 members, with news to spread.
 
-A tick takes no longer for many members than for few. Its nanoseconds hang on how much cache the
+A tick takes no longer for many members than for few. Its nanoseconds depend on how much cache the
 machine leaves it; that ratio does not.
 """
 
@@ -20,7 +20,7 @@ OF_SILENCE = ("source", "inquiry")  # but not before these, or a round would hav
 
 
 def answer(node: Swim, sent: list[tuple[bytes, bytes, int]], now: int) -> None:
-    """Acks what was probed, from where it was sent to."""
+    """Acks each probe, from the address that it was sent to."""
     for data, ip, port in sent:
         found = decode_packet(data)
         for part in found.get("parts", [found]):
@@ -53,7 +53,8 @@ def ticks(node: Swim, members: int, first: int) -> list[int]:
 
 
 def ticking(members: int) -> tuple[Callable[[], float], list[list[int]]]:
-    """A run that returns the slowest tick of a hundred, and the list where runs leave all."""
+    """Returns a function that measures the 99th percentile of ticks, and the list in which each run
+    stores all its ticks."""
     node = cores.core(members)
     runs: list[list[int]] = []
 

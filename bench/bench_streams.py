@@ -16,7 +16,7 @@ EXCHANGES = 3
 
 
 def exchanging(node: lab.Node, state: bytes) -> Callable[[], float]:
-    """ns of one exchange, from the first byte until the node is idle."""
+    """ns for one exchange, from the first byte until the node is idle."""
 
     def run() -> float:
         before = node.settle()

@@ -27,7 +27,7 @@ def cost(node: lab.Node, load: bytes = LOAD, count: int = COUNT) -> Callable[[],
 
 
 def populated(node: lab.Node, members: int = MEMBERS) -> lab.Node:
-    """Tells a node about members, and lets it tell the blaster, until it has nothing to say."""
+    """Tells a node about members, and lets it gossip to the blaster until its queues are empty."""
     node.exchange(packets.push_pull(members))
     lab.drained(node, LOAD)
     assert node.counters()["members"] == members + 1
@@ -90,7 +90,8 @@ def test_the_round_trip(compare: Any, figures: Figures, extra: dict[str, Any]) -
 
 
 class Claims:
-    """A load of claims, measured until the node is idle, with a count of what it took in."""
+    """A load of claims, measured until the node is idle, with a count of the claims that it
+    accepted."""
 
     def __init__(self, node: lab.Node, members: int, new: bool) -> None:
         self.node, self.members, self.new = node, members, new
@@ -115,7 +116,8 @@ class Claims:
 def test_a_ping_with_claims_beside_go(
     members: int, new: bool, compare: Any, figures: Figures, extra: dict[str, Any]
 ) -> None:
-    """Go gets a queue deep enough to take all in, and both are measured until they are done."""
+    """Go gets a queue deep enough to accept everything, and both are measured until they are
+    done."""
     ours, theirs = lab.ours(), lab.go(queue_depth=1 << 20)
     with lab.running(ours, theirs):
         for node in (ours, theirs):

@@ -1,8 +1,8 @@
 """How a benchmark compares, and the table at the end of a run.
 
-`pytest bench` measures; a target that is missed fails the run, and so does, with `--all-targets`,
-one that was not measured. What was measured is written to build/bench/figures.json; `--again` goes
-on with that and measures once more what was missed or failed, which on a busy machine may be noise.
+`pytest bench` measures; a missed target fails the run. With `--all-targets`, so does a target that
+was not measured. What was measured is written to build/bench/figures.json; `--again` loads that
+file and repeats the missed and failed benchmarks, since a miss on a busy machine may be noise.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def figures(request: pytest.FixtureRequest) -> Figures:
 
 @pytest.fixture
 def extra() -> dict[str, Any]:
-    """Series for docs/performance.md that no target holds."""
+    """Series for docs/performance.md that have no target."""
     return _extra
 
 
@@ -128,7 +128,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 
 def pytest_unconfigure() -> None:
-    """The last line of the output is what a summary shows of it."""
+    """Prints the line that summaries show; they take the last line of the output."""
     missed = [row.target.what for row in _figures.rows() if row.missed]
     if missed:
         print("missed:", "; ".join(missed))

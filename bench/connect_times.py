@@ -3,7 +3,7 @@
     python -m bench.connect_times PATH/TO/consul
 
 bench/consul_times.py says how to build Consul. Both pairs of proxies run at once, at one of our
-agents, and are measured in turn. The way is client, proxy, mutual TLS, proxy, server, all on
+agents, and are measured in turn. The path is client, proxy, mutual TLS, proxy, server, all on
 loopback. Processor time and memory are those of both proxies of a pair together.
 """
 
@@ -32,7 +32,7 @@ ROUND_TRIPS, MEGABYTES, NEW_CALLS, IDLE_CALLS = 2000, 256, 400, 1000
 CALLERS = 4
 """Threads that make new calls."""
 
-# It sends back what it gets, but only counts a connection that begins with a zero.
+# An echo server. If a connection begins with a zero, it only counts the bytes.
 SERVER = """
 import asyncio, sys, uvloop
 
@@ -60,7 +60,7 @@ uvloop.run(main())
 
 @contextmanager
 def running(*command: object) -> Iterator[int]:
-    """The number of a process that lives for the time of a block."""
+    """Runs a process for the duration of a block, and yields its id."""
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
     with subprocess.Popen([str(each) for each in command], **quiet) as process:
         try:

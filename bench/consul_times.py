@@ -83,7 +83,7 @@ class Agent:
                 "-hcl",
                 settings,
             ]
-            if seed:  # only a server can do without a folder
+            if seed:  # only a server can run without a data folder
                 command += [f"-retry-join={HOST}:{seed.pool}", f"-data-dir={self.folder.name}"]
         else:
             command = [sys.executable, "-P", "-m", "gossip", "agent", "--name", name]
@@ -180,7 +180,8 @@ def put_key(agent: Agent, number: int, value: int) -> None:
 def after_change(
     change: Callable[[Agent, int, int], None], path: str
 ) -> Callable[[Agent, int], float]:
-    """The cost of the first GET after a change: of as many answers, each of which has changed."""
+    """The cost of the first GET after a change, measured over many answers that have all
+    changed."""
 
     def measure(agent: Agent, number: int) -> float:
         for each in range(SERVICES):
@@ -194,7 +195,7 @@ def after_change(
 
 
 def resolve(kind: int) -> Callable[[Agent, int], float]:
-    """The cost of a question by DNS that has three answers."""
+    """The cost of a DNS query that has three answers."""
     name = b"".join(
         bytes([len(part)]) + part for part in (b"service-7", b"service", b"consul", b"")
     )
@@ -227,7 +228,7 @@ def registration(agent: Agent, number: int) -> float:
 
 
 def is_whole(answer: bytearray) -> bool:
-    """Whether that is all of an answer, which has a length or comes in chunks."""
+    """Whether the response is complete; it either has a length or comes in chunks."""
     head, _, body = answer.partition(b"\r\n\r\n")
     length = re.search(rb"(?i)\ncontent-length: *(\d+)", head)
     return len(body) >= int(length[1]) if length else body.endswith(b"\r\n0\r\n\r\n")
@@ -392,7 +393,7 @@ def main() -> None:
     given = parser.parse_args()
     lines = ["| | Consul 1.14.11 | `gossip agent` | Consul's, over ours |", "|---|---|---|---|"]
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))  # for all who wait, at both ends
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))  # both ends of waiting clients
     consul, conditions = given.consul.resolve(), machine()
     for compare in (compare_single, compare_pools):
         for figure in compare(consul, given.rounds):

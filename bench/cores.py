@@ -13,7 +13,7 @@ START_NS = 1_000_000_000
 
 
 def core(members: int = 0, *, label: bytes = b"", drain: bool = True, **config: Any) -> Swim:
-    """A started node that knows so many members, with nothing left to tell unless asked."""
+    """A started node that knows `members` members. With `drain`, it has nothing left to gossip."""
     config = {"max_members": 200_000, "name": packets.NODE} | config
     settings = Config(plaintext=True, **config).settings()
     name = packets.NODE.encode()
@@ -27,7 +27,7 @@ def core(members: int = 0, *, label: bytes = b"", drain: bool = True, **config: 
 
 
 def merge(node: Swim, state: bytes) -> None:
-    """One push/pull that the node is sent, with all that comes of it thrown away."""
+    """Sends the node one push/pull, and discards all output."""
     stream = node.accept_stream(IP, packets.PORT, START_NS)
     node.stream_received(stream, state, START_NS)
     node.stream_ended(stream, START_NS)
@@ -37,13 +37,13 @@ def merge(node: Swim, state: bytes) -> None:
 
 
 def work(node: Swim) -> None:
-    """Ticks until the node has done what it put off."""
+    """Ticks until the node has done its deferred work."""
     while (deadline := node.next_deadline()) is not None and deadline[1] == "work":
         node.tick(START_NS)
 
 
 def empty(node: Swim, label: bytes = b"") -> None:
-    """Lets the node say all it has to say."""
+    """Lets the node send everything that it has queued."""
     if node.member(packets.member(1).encode()) is None:
         return
     feed = _loop.Feed(packets.enveloped(packets.pings(256), label=label))

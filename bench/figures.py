@@ -1,4 +1,4 @@
-"""The figures of a run, and what they are held to."""
+"""The figures of a run, and their targets."""
 
 from __future__ import annotations
 
@@ -13,24 +13,25 @@ TARGETS = Path(__file__).parent / "targets.toml"
 
 @dataclass(frozen=True)
 class Target:
-    """One row of targets.toml. Of the first three exactly one is given, or none if reported."""
+    """One row of targets.toml. Exactly one of `most`, `least` and `most_ns` is given, unless the
+    figure is only reported."""
 
     name: str
     what: str
     most: float | None = None  # a ratio
     least: float | None = None  # a ratio
     most_ns: float | None = None  # in nanoseconds, scaled by the reference loop
-    gate: float | None = None  # what is held, where that is not the target itself
-    sharp: bool = False  # held to the tolerance of targets.toml, whatever is asked for
+    gate: float | None = None  # the enforced limit, if it differs from the target
+    sharp: bool = False  # always uses the tolerance of targets.toml, whatever is requested
     reported: bool = False
-    quiet: bool = False  # held on a quiet machine alone: where no tolerance is asked for
+    quiet: bool = False  # enforced only on a quiet machine: when no tolerance is requested
 
     @property
     def wanted(self) -> float | None:
         return next((x for x in (self.most, self.least, self.most_ns) if x is not None), None)
 
     def margin(self, value: float, limit: float) -> float:
-        """By what factor a figure is on the right side of a limit; below 1 it is on the wrong."""
+        """The factor by which a figure meets a limit; below 1, it misses the limit."""
         return value / limit if self.least is not None else limit / max(value, 1e-9)
 
     def shown(self, limit: float) -> str:
@@ -72,7 +73,8 @@ class Figures:
         self.test = ""  # the one that runs
 
     def put(self, name: str, value: float, reference_ns: float | None = None) -> None:
-        """One figure; with nanoseconds comes what the reference loop took beside it."""
+        """Records one figure. A figure in nanoseconds comes with the time of the reference loop in
+        the same run."""
         target = self.targets[name]
         assert (reference_ns is None) == (target.most_ns is None), name
         self.tests[name] = self.test
@@ -96,7 +98,7 @@ class Figures:
         return [self.row(name) for name in self.targets if name in self.measured]
 
     def absent(self) -> list[str]:
-        """Targets that are held and were not measured."""
+        """Enforced targets that were not measured."""
         return [
             name
             for name, target in self.targets.items()
@@ -109,7 +111,7 @@ class Figures:
         return head + [row.line() for row in self.rows()]
 
     def missed(self) -> set[str]:
-        """The tests that measured what was missed."""
+        """The tests that missed their targets."""
         return {self.tests[row.target.name] for row in self.rows() if row.missed}
 
     def save(self, path: Path, **more: Any) -> None:
@@ -118,5 +120,5 @@ class Figures:
         path.write_text(json.dumps(document, indent=1))
 
     def load(self, run: dict[str, Any]) -> None:
-        """Goes on from what a run before has saved."""
+        """Continues with the figures that an earlier run saved."""
         self.measured, self.tests = run["measured"], run["tests"]

@@ -67,7 +67,7 @@ class Node:
         return time.clock_gettime_ns(~self.pid << 3 | 2)
 
     def settle(self) -> int:
-        """Waits until the process takes no time any more; its processor time then."""
+        """Waits until the process is idle, and returns its processor time."""
         end = time.monotonic() + IDLE_PATIENCE_SECONDS
         before = self.cpu_ns()
         while time.monotonic() < end:
@@ -96,7 +96,7 @@ class Node:
         return result
 
     def exchange(self, state: bytes) -> bytes:
-        """One push/pull with the node, to the end of its answer: what it wrote."""
+        """Does one push/pull with the node, and returns what the node wrote."""
         with socket.create_connection(("127.0.0.1", self.port), timeout=60) as stream:
             stream.sendall(state)
             answer = bytearray()
@@ -136,7 +136,7 @@ def ours(loop: str = "asyncio", **settings: Any) -> Node:
 
 
 def go(**settings: Any) -> Node:
-    """memberlist v0.7.0 with the setting of the Go runtime that costs it least here."""
+    """memberlist v0.7.0 with the setting of the Go runtime that is cheapest for it here."""
     text = json.dumps(_settings(settings))
     return Node([BIN / "memberlist-bench", "node", text], GOMAXPROCS="1")
 
@@ -190,14 +190,14 @@ def cost_per_packet(node: Node, load: bytes, count: int, window: int = 8) -> flo
 
 
 def cost_until_idle(node: Node, load: bytes, count: int, window: int = 8) -> float:
-    """The same, with all that the node does after its last answer."""
+    """The same, including all that the node does after its last answer."""
     before = node.settle()
     result = node.blast(load, count, window)
     return float((node.settle() - before) / max(1, result["packets"]))
 
 
 def drained(node: Node, load: bytes, limit: int = 200_000) -> None:
-    """Pings the node until nothing rides on its acks any more."""
+    """Pings the node until its acks carry no more gossip."""
     for _ in range(limit // 2000):
         result = node.blast(load, 2000)
         if result["bytes_back"] < 64 * result["answers"]:

@@ -1,4 +1,4 @@
-"""How much memory the C library has given to this process and not got back."""
+"""The memory that this process has allocated from the C library and not freed."""
 
 from __future__ import annotations
 

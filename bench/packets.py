@@ -1,7 +1,7 @@
 """The packets of the benchmarks. All nodes under load are called `node`.
 
-A ping names its sender; what it carries in the same compound are claims about members that are
-called `member-000001` and so on, with 64 bytes of metadata, all at 127.0.0.1.
+A ping names its sender; the same compound carries claims about members that are called
+`member-000001` and so on, with 64 bytes of metadata, all at 127.0.0.1.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 
 from gossip._core import Envelope, encode_message
 
-CLAIMS = 5  # that ride on a ping
+CLAIMS = 5  # piggybacked on a ping
 NODE = "node"
 LABEL = b"bench"
 KEY = bytes(range(16))
@@ -31,7 +31,7 @@ def port(number: int) -> int:
 
 
 def ping(sequence: int) -> bytes:
-    """The blaster's: it is member 1, and sits at that member's address."""
+    """A ping from the blaster, which is member 1 and has that member's address."""
     body = {
         "SeqNo": sequence,
         "Node": NODE,
@@ -66,8 +66,8 @@ def pings(count: int) -> list[bytes]:
 def pings_with_alives(count: int, members: int, *, new: bool, first: int = 0) -> list[bytes]:
     """Pings that each carry five alives, about the members in turn.
 
-    `new`: each of an incarnation that no packet before had, where the packets before are those
-    below number `first`. Else of incarnation 1, which everybody knows.
+    With `new`, each alive has an incarnation that no earlier packet had; the earlier packets are
+    those numbered below `first`. Otherwise each has incarnation 1, which everybody knows.
     """
     packets = []
     for i in range(first, first + count):
@@ -87,7 +87,7 @@ def enveloped(
 
 
 def push_pull(count: int, incarnation: int = 1) -> bytes:
-    """The state of a pool of that many members, as a node would send it that is not one."""
+    """The state of a pool of this size, as sent by a node that is not a member of it."""
     header = encode_message("pushPull", {"Nodes": count, "UserStateLen": 0, "Join": False})
     nodes = [
         encode_message(

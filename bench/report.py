@@ -34,7 +34,7 @@ def run_all() -> None:
 
 
 def bars(name: str, title: str, unit: str, values: Mapping[str, float]) -> str:
-    """Writes a picture of horizontal bars; gives the line of Markdown that shows it."""
+    """Writes a picture of horizontal bars; returns the line of Markdown that shows it."""
     most = max(values.values())
     height = ROW * (len(values) + 1) + 14
     lines = [

@@ -13,7 +13,7 @@ setup(
             Extension(
                 f"bench.{name}",
                 [f"bench/{name}.pyx"],
-                include_dirs=["gossip"],  # of the core's sources, which it includes
+                include_dirs=["gossip"],  # the core's sources, which it includes
                 extra_compile_args=FLAGS,
             )
             for name in ("_loop", "_codec")

@@ -30,11 +30,12 @@ UNPLUGGED = 63
 """The side of nodes without a network."""
 
 ON_ITS_WAY = 60 * MILLISECOND
-"""For so long after an outage, news about it still counts as true."""
+"""News about an outage still counts as true for this long after it."""
 
 
 def at_rest(size: int, seed: int, without: int = 0, **changes: int) -> Pool:
-    """A pool on a LAN in which all know each other. without: so many nodes know no silence."""
+    """A pool on a LAN in which all nodes know each other. without: the number of nodes that have
+    silence detection off."""
     pool = Pool(size, lan(**changes), seed, traced=False)
     for number in range(without):
         pool.settings_of[number] = {**pool.settings, "silence_timeout_ns": 0}
@@ -74,7 +75,7 @@ def time_to_know(size: int, seed: int, loss: float = 0.0) -> float:
 
 
 def packets_at_rest(size: int, seconds: int = 60) -> float:
-    """For each second and node."""
+    """Packets per second and node."""
     pool = at_rest(size, 1)
     before = pool.engine.counts()["sent"]
     pool.run(seconds * SECOND)
@@ -199,8 +200,8 @@ FAULTS: dict[str, Callable[[Trial], None]] = {
 
 
 class Outcome(NamedTuple):
-    """failed: events at any node; no member ever ends. silences: each counts once, however many
-    nodes hear of it. wrong: those about a member that was able to answer."""
+    """failed: failure events at any node, although no member ever stops. silences: each counts
+    once, however many nodes hear of it. wrong: silences of a member that was able to answer."""
 
     failed: int
     silences: int
@@ -237,7 +238,8 @@ def summed(fault: str, seeds: int) -> Outcome:
 
 
 class Figures(NamedTuple):
-    """Of one release. times: median, 95 % and longest, then the packets at rest."""
+    """The figures of one release. times: median, 95th percentile and maximum, then the packets at
+    rest."""
 
     times: dict[str, list[float]]
     faults: dict[str, Outcome]

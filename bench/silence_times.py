@@ -32,7 +32,7 @@ from tests.interop.lab.machines import Machines
 
 KEY = "AAECAwQFBgcICQoLDA0ODw=="
 HITS = 4
-"""Each victim is hit so often: it gets more time to answer after each of the first three."""
+"""How often each victim is hit. It gets more time to answer after each of the first three hits."""
 
 PATIENCE = 60.0
 REST = 20.0
@@ -109,7 +109,7 @@ def by_dns() -> set[str]:
 
 
 def wait_for(ask: Callable[[], set[str]], is_right: Callable[[set[str]], bool]) -> float:
-    """The time at which the answer was right."""
+    """Waits until the answer is right, and returns that time."""
     deadline = time.monotonic() + PATIENCE
     while time.monotonic() < deadline:
         try:
@@ -225,7 +225,7 @@ async def counters(process: Process) -> list[int]:
 
 
 async def at_rest(size: int, site: Path) -> tuple[float, float]:
-    """Packets, and milliseconds of processor time, for each node and second."""
+    """Packets, and milliseconds of processor time, per node and second."""
 
     def arguments(number: int) -> list[str]:
         return ["-c", NODE, f"m{number}", address(number), address(0), KEY]

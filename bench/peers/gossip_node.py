@@ -56,7 +56,7 @@ def counters(node: gossip.Memberlist) -> dict[str, Any]:
 class Callbacks:
     """The processor time of every callback of the loop, in bins of 10 us.
 
-    but: one that is left out.
+    but: a callback that is not measured.
     """
 
     def __init__(self, but: Callable[[], None] | None = None) -> None:
@@ -72,7 +72,7 @@ class Callbacks:
         asyncio.Handle._run = timed
 
     def percentile(self, share: float) -> int:
-        """ns: the upper end of the bin in which it lies."""
+        """In ns: the upper end of the bin that holds the percentile."""
         left, number = share * self.bins.total(), 0
         for number in sorted(self.bins):
             left -= self.bins[number]

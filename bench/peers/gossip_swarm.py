@@ -21,14 +21,14 @@ REST_SECONDS = 5.0
 
 
 async def until(done: Callable[[], bool], start: float) -> float:
-    """Polls until it is done, or patience ends: seconds since the start."""
+    """Polls until it is done or the time is up; returns the seconds since the start."""
     while not done() and time.monotonic() - start < PATIENCE_SECONDS:
         await asyncio.sleep(POLL_SECONDS)
     return time.monotonic() - start
 
 
 def knowing(nodes: Sequence[gossip.Memberlist]) -> Callable[[], bool]:
-    """Whether all see all. Who did once is not asked again."""
+    """Whether every node sees all others. A node that once did is not checked again."""
     left = list(nodes)
 
     def done() -> bool:
@@ -40,7 +40,7 @@ def knowing(nodes: Sequence[gossip.Memberlist]) -> Callable[[], bool]:
 
 
 def missing(nodes: Sequence[gossip.Memberlist], dead: str) -> list[bool]:
-    """Of each node, whether it holds that one to be dead."""
+    """For each node, whether it considers that member dead."""
     found = []
     for node in nodes:
         member = node.member(dead)

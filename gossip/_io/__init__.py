@@ -1,3 +1,2 @@
 """What connects the core to sockets, time, the event loop and people. It decides nothing about the
-protocol. The modules beside the folders are tools for all of them, and know no node.
-"""
+protocol. The top-level modules are helpers for all subpackages, and do not depend on a node."""

@@ -1,4 +1,4 @@
-"""The addresses of this machine, and which of them a node announces that is bound to all."""
+"""The addresses of this machine, and which one a node advertises if it is bound to all."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ _INTERFACES = "/sys/class/net"
 
 
 def advertised(bound: Address, advertise: Address | None, seeds: Iterable[str] = ()) -> Address:
-    """The address for the other nodes: the configured one, else the bound one. Bound to all, it is
-    the one that packets to a seed carry, else the most likely one.
+    """The address to advertise: the configured one, else the bound one. For a node bound to all
+    addresses, it is the source address of packets to a seed, else the most likely address.
 
     Raises ConfigError if this machine has no address that another one could reach.
     """
@@ -48,8 +48,8 @@ def advertised(bound: Address, advertise: Address | None, seeds: Iterable[str] =
 
 
 def named_by_seeds(seeds: Iterable[str], bound: Address) -> str | None:
-    """The address of this machine that is a seed itself, else the one from which it speaks to the
-    first seed. Names are not looked up here."""
+    """The local address that is itself a seed, else the source address of packets to the first
+    seed. Names are not resolved here."""
     sources: list[str] = []
     for text in seeds:
         with contextlib.suppress(SeedError, ValueError):
@@ -77,7 +77,7 @@ def likely(*, ipv6: bool) -> str | None:
 
 
 def ranked() -> list[tuple[str, IPv4Address | IPv6Address]]:
-    """Every address of every interface that is up, those that others most likely reach first."""
+    """Every address of every interface that is up, the most likely reachable first."""
     routed = source_towards(_OUTSIDE)
 
     def rank(own: tuple[str, IPv4Address | IPv6Address]) -> tuple[bool, bool, int, bool]:
@@ -89,13 +89,13 @@ def ranked() -> list[tuple[str, IPv4Address | IPv6Address]]:
 
 
 def is_last_choice(interface: str, ip: IPv4Address | IPv6Address, routed: str) -> bool:
-    """Whether other machines hardly reach this address of an interface. routed: the address of the
-    default route."""
+    """Whether other machines are unlikely to reach this address of an interface. routed: the
+    address of the default route."""
     return str(ip) != routed and (ip.is_link_local or _joins_containers(interface))
 
 
 def is_worse(host: str, than: str) -> bool:
-    """Whether an address of this machine is a last choice, and the other one is not."""
+    """Whether the local address `host` is a last choice while `than` is not."""
     routed = source_towards(_OUTSIDE)
     last = {str(ip) for name, ip in own_addresses() if is_last_choice(name, ip, routed)}
     return host in last and than not in last
@@ -116,8 +116,8 @@ def is_here(host: str) -> bool:
 
 
 def source_towards(address: Address) -> str:
-    """The address of this machine that packets to that one carry; empty if there is no way. Nothing
-    is sent."""
+    """The source address of packets to that address; empty if there is no route. Nothing is
+    sent."""
     family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as attempt:
         attempt.connect(tuple(address))
@@ -147,11 +147,11 @@ def _is_private(ip: IPv4Address | IPv6Address) -> bool:
 
 
 def _joins_containers(interface: str) -> bool:
-    """Whether it is a bridge that leads to containers and virtual machines alone: all its ports are
-    virtual, and no network card or tunnel is behind one."""
+    """Whether the interface is a bridge only for containers and virtual machines: all its ports are
+    virtual, and no port has a network card or tunnel behind it."""
     try:
         ports = os.listdir(os.path.join(_INTERFACES, interface, "brif"))
         behind = [each for port in ports for each in os.listdir(os.path.join(_INTERFACES, port))]
-    except OSError:  # it is no bridge
+    except OSError:  # not a bridge
         return False
     return not any(each == "device" or each.startswith("lower_") for each in behind)

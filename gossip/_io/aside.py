@@ -1,8 +1,8 @@
-"""Runs what may block for long, such as a name server or a disk, aside from the event loop.
+"""Runs calls that may block for long, such as name lookups or disk I/O, off the event loop.
 
-The threads are daemons. An executor's would be waited for at the end of the loop and of the
-interpreter, so a silent name server would keep the process alive. And the program's own work may
-keep all threads of asyncio's executor busy.
+The threads are daemons. An executor's threads are joined when the loop and the interpreter end, so
+a silent name server would keep the process alive. And the program's own work may keep all threads
+of asyncio's executor busy.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Threads:
     def run(self, loop: asyncio.AbstractEventLoop, call: Callable[[], T]) -> asyncio.Future[T]:
         """Calls a function, and returns its result.
 
-        Raises OSError if there is no thread to be had, as at the interpreter's exit.
+        Raises OSError if no thread can be started, for example at interpreter exit.
         """
         if isinstance(loop, Simulated):
             return loop.run_in_executor(None, call)  # in place
@@ -81,7 +81,7 @@ class Threads:
 def carry_out(
     loop: asyncio.AbstractEventLoop, call: Callable[[], T], outcome: asyncio.Future[T]
 ) -> None:
-    """Calls a function on this thread, and tells the loop what came of it."""
+    """Calls a function on this thread, and passes the outcome to the loop."""
 
     def settle(result: T | None, error: BaseException | None) -> None:
         if outcome.done():

@@ -10,7 +10,7 @@ RECEIVE_BUFFER_BYTES: Final = 2 << 20
 RECEIVE_BUFFER_BYTES_MIN: Final = 64 << 10
 
 BIND_ATTEMPTS: Final = 16
-"""Tries to find a port that is free for TCP and UDP, if `bind` asks for port 0."""
+"""Number of attempts to find a port that is free for TCP and UDP, if `bind` asks for port 0."""
 
 LISTEN_BACKLOG: Final = 256
 
@@ -18,7 +18,7 @@ ACCEPTED_AT_ONCE: Final = 16
 """Connections accepted in one turn of the loop."""
 
 ACCEPT_PAUSE_SECONDS: Final = 1.0
-"""How long no connection is accepted after the system had no descriptor for one."""
+"""How long accepting pauses after the system ran out of file descriptors."""
 
 THREADS_MAX: Final = 64
 """Nodes of one process to which `driver="auto"` gives a thread. More would help little: there are
@@ -35,26 +35,28 @@ LAG_WINDOW_SECONDS: Final = 60.0
 """How long the greatest lateness of the loop is remembered: at least half of this."""
 
 CALL_GRACE_SECONDS: Final = 5.0
-"""How much longer than its `timeout=` a blocking call waits for the node's thread to say so."""
+"""How much longer than its `timeout=` a blocking call waits for the node's thread to report the
+timeout."""
 
 LOOP_END_SECONDS: Final = 10.0
 """How long closing a blocking node waits for its thread."""
 
 DISK_END_SECONDS: Final = 5.0
-"""How long the end of a node waits for a disk to take its snapshot or its keyring file."""
+"""How long a closing node waits for its snapshot or its keyring file to be written."""
 
 DISK_THREADS: Final = 64
 """Threads of one process that read and write the files of its nodes at the same time."""
 
 LOOKUP_THREADS: Final = 16
-"""Threads of one process that look up names of seeds. A silent name server holds each for some
+"""Threads of one process that look up names of seeds. A silent name server blocks each for about
 half a minute."""
 
 EVENTS_AHEAD: Final = 64
 """Events that a blocking subscription takes over from the node's thread at once."""
 
 WRITE_PIECE_BYTES: Final = 256 << 10
-"""Bytes of a stream given to its transport at once; the rest waits until the system has them."""
+"""Bytes of a stream given to its transport at once; the rest waits until the kernel has taken
+them."""
 
 LINGER_SECONDS: Final = 2.0
 """How long a finished stream waits for its peer to close it."""
@@ -68,10 +70,10 @@ firewalls between the two that the connection is in use."""
 
 KEEP_ALIVE_PAUSE_SECONDS: Final = 20
 KEEP_ALIVE_TRIES: Final = 3
-"""Time between two such checks, and how many fail until the connection is closed."""
+"""Time between two such checks, and how many must fail before the connection is closed."""
 
 REPLY_GRANT_BYTES: Final = 256 << 10
-"""Bytes of a reply that may wait for their peer in any case."""
+"""A reply up to this size may always wait for its peer to read it."""
 
 REPLIES_BYTES: Final = 128 << 20
 """Bytes of all replies that wait for their peers; a longer one that does not fit is cut off."""
@@ -80,7 +82,7 @@ JOINS_AT_ONCE: Final = 8
 """Addresses called at the same time during one join."""
 
 ADMISSION_SECONDS: Final = 10.0
-"""How long an `accept_member` may think about one name before the answer is no."""
+"""How long an `accept_member` may take for one name before it counts as refused."""
 
 KEY_CHANGES_WAITING: Final = 64
 """Key queries of a pool that wait for the keyring file; further ones are not answered."""
@@ -93,7 +95,7 @@ EVENT_BYTES: Final = 64 << 20
 
 FACTS_MAX: Final = 1 << 18
 """Membership events and conflicts that wait for one slow consumer before a snapshot replaces them:
-several for each of as many members as `max_members` allows by default."""
+several per member at the default `max_members`."""
 
 FACTS_KEPT: Final = 16
 MEMBERS_IN_TROUBLE: Final = 1024
@@ -104,20 +106,21 @@ LATE_SECONDS: Final = 1.0
 
 PROBLEMS_MAX: Final = 64
 PROBLEM_SECONDS: Final = 3600.0
-"""How many problems `gossip doctor` is told, and how long after they were noticed."""
+"""How many problems are kept for `gossip doctor`, and for how long after they were noticed."""
 
 CALL_SECONDS: Final = 3.0
 CALLS_MAX: Final = 16
 """How long a node waits for a connection that an operator asked for, and for how many at once."""
 
 REMINDER_SECONDS: Final = 300.0
-"""How often the log says again what keeps a node from its pool, or two nodes from each other."""
+"""How often the log repeats a problem that keeps a node from its pool, or two nodes from each
+other."""
 
 REMINDED_MAX: Final = 1024
 """Number of problems whose last log time a node remembers."""
 
 UNREACHED_PROBES: Final = 5
-"""Probe intervals without a ping of a member after which a node may doubt its own address."""
+"""Probe intervals without a ping from any member after which a node may doubt its own address."""
 
 NAMES_LOGGED: Final = 8
 """Names in a log line about many members."""
@@ -126,21 +129,23 @@ NAMES_COMPARED: Final = 1000
 """The largest pool in which the error about an unknown name suggests similar ones."""
 
 HINT_SECONDS: Final = 3.0
-"""How long a program may wait for events of a node that was not started until the log says so."""
+"""How long a program may wait for events of a node that was not started before a warning is
+logged."""
 
 NAMES_AT_ONCE: Final = 1024
 """Names of a snapshot that are looked up in one turn of the loop."""
 
 RING_GONE_MAX: Final = 1000
-"""Former members of which a ring remembers when they went."""
+"""Number of former members whose time of departure a ring remembers."""
 
 LOG_BURST: Final = 50
-"""Log lines of one kind that may come at once, and how many a second after that."""
+"""Log lines of one kind allowed in a burst, and per second after that."""
 
 LOG_LINES_PER_SECOND: Final = 5.0
 
 STATE_FILE_SECONDS: Final = 172800
-"""The age from which on a file of shared records may hold what was deleted and forgotten since."""
+"""A file of shared records this old may hold records that the pool has since deleted and
+forgotten."""
 
 STATE_DELETION_SECONDS: Final = 259200
 """How long such a file remembers a deletion: as long as the core does, or an hour longer."""
@@ -152,7 +157,7 @@ TRACE_BYTES: Final = 64 << 20
 """Bytes of a packet trace, half of them in the older file beside it."""
 
 NEIGHBOUR_START_SECONDS: Final = 5.0
-"""How long a process that has the port of `bind` may take until it listens there."""
+"""How long a process that has bound the port of `bind` may take to start listening."""
 
 NEIGHBOUR_SECONDS: Final = 1.0
 """How long a node tries to join the one that has its port, before it gives up with `BindError`."""
@@ -161,4 +166,4 @@ NEIGHBOUR_PAUSE: Final = 0.1
 """Seconds between two such tries."""
 
 NEIGHBOUR_LOOK_SECONDS: Final = 0.5
-"""How often a node with a free port looks whether a new one has the port of `bind`."""
+"""How often a node with a free port checks whether a new node has the port of `bind`."""

@@ -1,4 +1,4 @@
-"""Tries whether an address takes TCP connections."""
+"""Tests whether an address accepts TCP connections."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from gossip.members import Address
 
 
 async def call(address: Address) -> str:
-    """What a connection comes to: `connected`, `refused`, or why there is none."""
+    """Tries to connect. Returns `connected`, `refused`, or another reason for the failure."""
     try:
         async with at_most(bounds.CALL_SECONDS):
             _, writer = await asyncio.open_connection(*address)

@@ -1,6 +1,5 @@
-"""Where a server takes clients. All servers have the same rules: how many clients there may be, and
-what is logged if there are more, or if the system has nothing left for them.
-"""
+"""Accepts the clients of a server. All servers share these rules: how many clients there may be,
+and what is logged if there are more, or if the system runs out of resources."""
 
 from __future__ import annotations
 
@@ -20,7 +19,7 @@ from gossip.errors import BindError
 from gossip.members import Address
 
 HANDSHAKE_SECONDS: Final = 10.0
-"""How long a client may take until TLS is agreed on."""
+"""How long a client may take for the TLS handshake."""
 
 _log = logging.getLogger("gossip")
 
@@ -40,8 +39,8 @@ class Door:
 
     Args:
         what: the server, for the log.
-        most: clients at once; in any case at most half of the files that the process may open.
-        make_room: called when there are as many; says whether there is room now.
+        most: clients at once, but never more than half of the files that the process may open.
+        make_room: called at that limit; returns whether there is room now.
     """
 
     def __init__(self, what: str, most: int, make_room: Callable[[], bool] = lambda: False) -> None:
@@ -60,7 +59,8 @@ class Door:
         made: Callable[[], asyncio.BaseProtocol],
         tls: ssl.SSLContext | None = None,
     ) -> Address:
-        """Listens there, and returns where that is. made: gives the protocol for a new client.
+        """Listens at the address, and returns the bound address. made: returns the protocol for a
+        new client.
 
         Raises BindError.
         """
@@ -80,7 +80,7 @@ class Door:
         return Address(*sock.getsockname()[:2])
 
     async def close(self) -> None:
-        """Takes no more clients. Those that are there stay."""
+        """Stops accepting clients. Connected clients stay."""
         if self._listener is not None:
             self._listener.close()
             self._listener = None
@@ -104,7 +104,7 @@ class Door:
         task.add_done_callback(self._greeted.discard)
 
     def is_full(self) -> bool:
-        """Whether a further client finds no room."""
+        """Whether there is no room for another client."""
         # With TLS a closed transport still has its buffers, of 256 KB.
         self._clients = {each for each in self._clients if not each.is_closing()}
         return len(self._clients) + len(self._greeted) >= min(self._most, files_max() // 2)
@@ -117,14 +117,14 @@ class Door:
                 self._made, client, ssl=self._tls, ssl_handshake_timeout=limit
             )
         except (OSError, asyncio.CancelledError):
-            return  # it has gone, or speaks no TLS: the loop has closed it
+            return  # it has gone, or does not speak TLS: the loop has closed it
         self._clients.add(transport)
 
     def _short(self, lack: str) -> None:
         self.tell(f"%s: new clients wait; {MORE_FILES}", lack)
 
     def tell(self, text: str, *about: object) -> None:
-        """Logs a warning, but not each time: strangers can cause it without end."""
+        """Logs a warning, but not each time: strangers could flood the log with it."""
         now = asyncio.get_running_loop().time()
         if now - self._told.get(text, -math.inf) >= bounds.REMINDER_SECONDS:
             self._told[text] = now
@@ -132,7 +132,7 @@ class Door:
 
 
 def not_bound(what: str, place: Address, error: OSError) -> BindError:
-    """Says that a server has no place, in the same words for all."""
+    """The error for a server that cannot listen, in the same words for all servers."""
     if isinstance(error, BindError):
         return error
     why = os.strerror(error.errno or 0).lower()

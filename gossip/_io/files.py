@@ -70,7 +70,7 @@ def is_empty(path: Path) -> bool:
 
 
 def warn_if_public(path: Path, what: str) -> None:
-    """Tells the operator that other users of the machine can read a secret."""
+    """Warns the operator if other users of the machine can read a secret."""
     if path.stat().st_mode & stat.S_IROTH:
         text = "%s: everybody on this machine can read %s; run chmod 600 on it"
         _log.warning(text, path, what)
@@ -91,7 +91,8 @@ class SnapshotFile:
         self._descriptor = -1
 
     def read(self, limit: int) -> bytes:
-        """All of it; nothing if there is none yet. Raises OSError, ValueError beyond `limit`."""
+        """Returns the whole file; empty if it does not exist yet. Raises OSError, or ValueError if
+        it is longer than `limit`."""
         try:
             with self.path.open("rb") as file:
                 data = file.read(limit + 1)
@@ -102,7 +103,8 @@ class SnapshotFile:
         return data
 
     def write(self, write: Write) -> None:
-        """Raises OSError; then the file may end within a line, or another process writes it."""
+        """Raises OSError if the write fails, which can leave a partial line, or if another process
+        writes the file."""
         self._claim()
         if write.replace:
             replace_file(self.path, write.data, 0o600, ".compact")

@@ -3,8 +3,8 @@
 The child shares the parent's sockets, its epoll set and its nonces. If it went on, it would take
 the parent's packets, and could encrypt two messages with the same nonce. If it runs the parent's
 event loop, that loop still has the parent's sockets. They cannot be removed from the epoll set,
-because the parent shares it. So dead sockets replace them under the same numbers. For those that
-have a port `gossip._udp` does it, also where a program forks without Python's hooks.
+because the parent shares it. So dead sockets replace them under the same numbers. `gossip._udp`
+does this for sockets that have a port, even if a program forks without Python's hooks.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def deaden(streams: Iterable[int]) -> None:
     """
     near, far = socket.socketpair()
     near.setblocking(False)
-    far.detach()  # stays open: closed, it would be an end of the streams
+    far.detach()  # stays open: closing it would look like the end of the streams
     with near:
         for descriptor in streams:
             os.dup2(near.fileno(), descriptor, inheritable=False)

@@ -1,4 +1,4 @@
-"""Which process has a port of this machine, for errors. Linux tells it in /proc."""
+"""Finds the process that has a port of this machine, for error texts. Linux shows it in /proc."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from gossip.members import Address
 
 _LISTENS = "0A"  # <net/tcp_states.h>
 _RELOADERS = {"WERKZEUG_RUN_MAIN": "Flask", "RUN_MAIN": "Django"}
-"""What a reloader sets in the process that serves, and whose it is."""
+"""The variable that a reloader sets in the serving process, and the framework that it belongs
+to."""
 
 
 class Holder(NamedTuple):
@@ -29,7 +30,8 @@ class Holder(NamedTuple):
 
 
 def holder_of(address: Address) -> Holder | None:
-    """None if the system does not tell, as for processes of other users."""
+    """The process that has the port; None if the system does not show it, as for other users'
+    processes."""
     wanted = {f"socket:[{inode}]" for inode in _sockets_at(address)}
     for folder in Path("/proc").glob("[0-9]*") if wanted else ():
         with contextlib.suppress(OSError):
@@ -55,8 +57,8 @@ def started_again(address: Address, environment: Mapping[str, str]) -> str | Non
 
 
 def _sockets_at(address: Address) -> Iterator[str]:
-    """The inodes of sockets that have the port, at this address or at all of the machine. If this
-    address stands for all, a socket at any of them is in its way."""
+    """The inodes of sockets that have the port, at this address or at the wildcard address. If this
+    address is the wildcard, a socket at any address conflicts with it."""
     host = packed(address)
     for kind in ("tcp", "tcp6", "udp", "udp6"):
         try:
@@ -75,6 +77,7 @@ def _sockets_at(address: Address) -> Iterator[str]:
 
 
 def _in_order(ip: str) -> bytes:
-    """An address of /proc/net: it has each four bytes as a number of this machine."""
+    """Decodes an address from /proc/net, which prints each four bytes in the machine's byte
+    order."""
     words = range(0, len(ip), 8)
     return b"".join(int(ip[at : at + 8], 16).to_bytes(4, sys.byteorder) for at in words)

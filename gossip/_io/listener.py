@@ -1,6 +1,5 @@
-"""Accepts connections. When the system has no file descriptor left, asyncio's own server tries as
-often as its backlog is long, and logs each time. This one logs once, and pauses.
-"""
+"""Accepts connections. When the system has no file descriptor left, asyncio's own server retries
+once for each slot of its backlog, and logs each time. This one logs once, and pauses."""
 
 from __future__ import annotations
 
@@ -56,7 +55,7 @@ class Listener:
             except OSError as error:
                 if error.errno in USED_UP:
                     self._wait(os.strerror(error.errno or 0).lower())
-                return  # none is left, or the one that was has gone
+                return  # no connection is waiting, or it has gone
             connection.setblocking(False)
             self._take(connection)
 

@@ -18,8 +18,8 @@ def handling() -> bool:
     """
     frame = sys._getframe(1)
     while (back := frame.f_back) is not None:
-        # Arguments are looked at only where somebody holds the frame: looking can keep them alive
-        # for as long as theirs.
+        # Inspect arguments only if something else refers to the frame: inspecting can keep them
+        # alive for as long as their frame lives.
         if sys.getrefcount(back) > _HELD_BY_NOBODY and _was_given(frame, back):
             return True
         frame = back

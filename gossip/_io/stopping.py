@@ -22,7 +22,7 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
 class Stopping(ABC):
-    """Handles the signals while a block begins, runs and ends.
+    """Handles the signals while a `with` block begins, runs and ends.
 
     The first signal ends the block. If the block has not begun yet, the signal calls `hurry`, and
     ends the block as soon as it begins. A signal while the node leaves for another reason changes
@@ -40,7 +40,7 @@ class Stopping(ABC):
         self._process = os.getpid()
         self._begun = self._leaving = False
         self._signals = 0
-        self._handler = self._handle  # one object, to be known again
+        self._handler = self._handle  # one object, so it can be recognised later
         self._previous: dict[int, Any] = {
             number: signal.signal(number, self._handler) for number in SIGNALS
         }
@@ -65,7 +65,7 @@ class Stopping(ABC):
         self._signals += 1
         around = self._previous[number]
         if isinstance(getattr(around, "__self__", None), Stopping):
-            around(number, frame)  # of the block around this one, which ends as well
+            around(number, frame)  # the enclosing block's handler: that block ends too
         if not self._begun:
             self._hurry()
         elif not (self._leaving and self._signals == 1):

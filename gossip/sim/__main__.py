@@ -40,15 +40,16 @@ def swarm_command(seeds: int, first: int, seconds: int, jobs: int) -> None:
 
 
 def end_once(*_: object) -> None:
-    """What was finished is kept, and no process stays behind: for that a second Ctrl-C is ignored,
-    which would break off the first one's work and leave all waiting for each other."""
+    """Ends the run on the first Ctrl-C, and ignores further ones. They would interrupt the cleanup,
+    which keeps finished results and ends the workers, and leave the processes waiting for each
+    other."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     raise KeyboardInterrupt
 
 
 def put_in_place(page: str, name: str, result: Result) -> str:
-    """The page with the result between the marks of its name; all else stays."""
+    """The page with the result between the markers of its name; the rest is unchanged."""
     first, begin, rest = page.partition(f"<!-- {name}: begin -->\n")
     _, end, last = rest.partition(f"<!-- {name}: end -->")
     if not end:
@@ -114,7 +115,7 @@ def run_command(path: Path, seed: int) -> None:
     """Runs a scenario file and prints each node's final view."""
     try:
         click.echo(scenario.run(scenario.load(path.read_bytes()), seed))
-    except GossipError as error:  # the file is wrong, or what it expects did not come
+    except GossipError as error:  # the file is wrong, or an expectation failed
         raise click.ClickException(str(error)) from None
 
 

@@ -39,7 +39,7 @@ def lossy_network(pool: Pool) -> None:
 
 
 def rough_network(pool: Pool) -> None:
-    """Old datagrams again, streams that break, writes in pieces."""
+    """Replays old datagrams, breaks streams, and splits writes."""
     pool.engine.network(
         loss=part(pool, 10), replays=part(pool, 10), resets=part(pool, 30), pieces=True
     )
@@ -73,7 +73,7 @@ def slow_lines(pool: Pool) -> None:
 
 
 def partition(pool: Pool) -> None:
-    """Any split into two to four sides; sometimes of one direction, or of datagrams only."""
+    """Any split into two to four sides; sometimes in one direction only, or for datagrams only."""
     sides = 2 + pool.random.below(3)
     for number in range(len(pool)):
         pool.engine.side(number, pool.random.below(sides))
@@ -134,7 +134,7 @@ def crash(pool: Pool) -> None:
 
 
 def kill(pool: Pool) -> None:
-    """The process is gone, and its host says so, soon or once it has freed its memory."""
+    """Kills a process. Its host refuses packets, either soon or once it has freed the memory."""
     for number in some(pool, 3):
         if sum(pool.engine.is_up(each) for each in range(len(pool))) > 2:
             pool.kill(number, between(pool, 0, (3, 1000)[pool.random.below(2)]))
@@ -151,7 +151,7 @@ def restart_loop(pool: Pool) -> None:
 
 
 def firewall(pool: Pool) -> None:
-    """Some reject what others send, one way or both, all of it or one port."""
+    """Some nodes reject what others send, in one direction or both, on all ports or one."""
     inside, both = some(pool, 4), pool.random.below(2)
     datagrams, streams = ((False, False), (False, True), (True, False))[pool.random.below(3)]
     percent = (100, 60, 20)[pool.random.below(3)]
@@ -164,14 +164,14 @@ def firewall(pool: Pool) -> None:
 
 
 def restart(pool: Pool) -> None:
-    """Of those that are down, at the same address."""
+    """Restarts some of the nodes that are down, at the same address."""
     for number in range(len(pool)):
         if not pool.engine.is_up(number) and pool.random.below(2):
             come_back(pool, number)
 
 
 def come_back(pool: Pool, number: int) -> None:
-    """A fresh process, whose metadata says so, with a coarse clock as a machine has one."""
+    """Starts a fresh process with new metadata, and with a coarse clock like a real machine's."""
     up = [each for each in range(len(pool)) if pool.engine.is_up(each)]
     clock = 1_900_000_000 + pool.engine.now // SECOND
     pool.start(number, b"life-%d" % pool.random.below(1 << 30), clock)
@@ -180,7 +180,7 @@ def come_back(pool: Pool, number: int) -> None:
 
 
 def leave(pool: Pool) -> None:
-    """Says goodbye and stops a while later; it may be heard by some only."""
+    """A node leaves, and stops a while later; its message may reach only some members."""
     (number,) = some(pool, 1)
     if sum(pool.engine.is_up(each) for each in range(len(pool))) > 2:
         pool.leave(number)
@@ -189,7 +189,7 @@ def leave(pool: Pool) -> None:
 
 
 def noise(pool: Pool) -> None:
-    """The application says something."""
+    """The application sends something."""
     for number in some(pool, 3):
         pool.swims[number].broadcast(b"\xf0noise")
         pool.engine.touch(number)
@@ -227,12 +227,12 @@ FAULTS: Mapping[str, Fault] = {
 }
 
 
-# Of pools with Serf's layer. Nobody is pruned: one that only seemed to have failed would be missing
-# for good, in Serf's own pools as well.
+# Faults of pools with Serf's layer. No member is pruned: one that only seemed to have failed would
+# be missing for good, in Serf's own pools as well.
 
 
 def send_events(pool: Pool) -> None:
-    """Some nodes say something at once, and the same Lamport time may be that of several."""
+    """Some nodes send user events at once, so several events may have the same Lamport time."""
     for number in some(pool, 4):
         name = ("deploy", "refresh")[pool.random.below(2)]
         payload = b"%d" % pool.random.below(1 << 30)
@@ -242,7 +242,7 @@ def send_events(pool: Pool) -> None:
 
 
 def ask(pool: Pool) -> None:
-    """A query, of all or of some, with or without acks and relays."""
+    """Sends a query to all or some nodes, with or without acks and relays."""
     (number,) = some(pool, 1)
     nodes = [f"node-{each}" for each in some(pool, 4)] if pool.random.below(3) == 0 else []
     tags = {"life": "^[0-4]"} if pool.random.below(3) == 0 else {}
@@ -264,7 +264,7 @@ def change_tags(pool: Pool) -> None:
 
 
 def force_leave(pool: Pool) -> None:
-    """Of a node that is down, or that is up and then refutes it."""
+    """Forces a node out. It is either down, or up and then refutes that."""
     (number,) = some(pool, 1)
     name = b"node-%d" % pool.random.below(len(pool))
     serf = pool.layers[number].serf
@@ -294,7 +294,7 @@ def end_all(pool: Pool) -> None:
 
 
 def join_the_lonely(pool: Pool) -> None:
-    """Joins again with nodes whose join failed, as a driver does (`retry_join`)."""
+    """Retries the join of nodes whose join failed, as a driver does (`retry_join`)."""
     for number in range(len(pool)):
         if pool.engine.is_up(number) and pool.engine.counts_of(number) == (1, 0, 0, 0):
             others = [other for other in range(len(pool)) if other != number]

@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 Handler = Callable[[Event], object]
 Which: TypeAlias = "SimulatedNode | int | str"
-"""A node, by itself, its number or its name."""
+"""A node, given as an object, a number or a name."""
 
 
 class Call:
@@ -274,7 +274,7 @@ class SimulatedNode:
 
     @property
     def state(self) -> OwnRecords:
-        """This node's records as a map, and a look at those of all others."""
+        """This node's records as a map, and a view of those of all others."""
         return OwnRecords(_Reach(self), self.name)
 
     @property
@@ -318,7 +318,7 @@ class SimulatedNode:
 
 
 class _Reach:
-    """How the records of a node are reached."""
+    """Gives access to the records of a node."""
 
     def __init__(self, node: SimulatedNode) -> None:
         self._node = node

@@ -1,10 +1,11 @@
-"""The pytest plug-in: `gossip_cluster`, the seeds of `gossip.sim.test`, and that of a failed test.
+"""The pytest plug-in: `gossip_cluster`, the seeds of `gossip.sim.test`, and the seed of a failed
+test.
 
-`--gossip-seed N` repeats a run; without it the seed is made of the test's name, so that a test does
-the same each time.
+`--gossip-seed N` repeats a run; without it the seed is derived from the test's name, so that a test
+behaves the same each time.
 
-Whoever installs the package has this in every test run, whatever versions of pytest and pluggy that
-is of. So it uses only what all of them have: no stash, no hook wrappers of the new kind.
+Once the package is installed, every test run loads this plug-in, with any version of pytest and
+pluggy. So it uses only what all versions have: no stash, and no new-style hook wrappers.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Outcome(Protocol):
-    """What a hook that was wrapped gave."""
+    """The result of a wrapped hook."""
 
     def get_result(self) -> pytest.TestReport: ...
 
@@ -42,9 +43,9 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 @pytest.fixture
 def gossip_cluster(request: pytest.FixtureRequest) -> ClusterFactory:
-    """`gossip_cluster(5)` gives a started `gossip.sim.Simulation` of five nodes that know each
-    other; `started=False` one that is not started; `config=` a `gossip.Config` for all of them, or
-    a `gossip.NodeConfig`, which makes them Serf's."""
+    """`gossip_cluster(5)` returns a started `gossip.sim.Simulation` of five nodes that know each
+    other. With `started=False` it is not started. `config=` takes a `gossip.Config` for all nodes,
+    or a `gossip.NodeConfig`, which makes them Serf nodes."""
     from gossip.sim import Simulation
 
     given = request.config.getoption("--gossip-seed")

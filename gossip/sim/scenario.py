@@ -32,7 +32,7 @@ uptime = "3 days"
 within = 120                    # seconds after the last step
 agreed = true
 delivered = true                # each user event once at each node that is up and was all along
-answers = {uptime = 5}          # so many nodes answered the queries of that name
+answers = {uptime = 5}          # how many nodes answered the queries of that name
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ from gossip.node_config import NodeConfig
 from gossip.sim.serf import Query
 from gossip.sim.simulation import NotSo, Simulation
 
-# What a step may do, and which keys it has beside `at` and `do`.
+# What a step may do, and which keys it has besides `at` and `do`.
 OF_CLUSTER = {
     "partition": ("groups",),
     "block": ("sources", "targets", "rejects"),
@@ -162,7 +162,7 @@ def load(text: str | bytes) -> Scenario:
 
 
 def shape_problems(data: dict[str, Any]) -> list[str]:
-    """What is no table, no list of tables or no number, and must be."""
+    """Reports values that must be a table, a list of tables or a number, but are not."""
     parts = ("settings", "network", "answers", "expect")
     wrong = [part for part in parts if not isinstance(data.get(part, {}), dict)]
     problems = [f"scenario: {part} must be a table: [{part}]" for part in wrong]
@@ -177,7 +177,7 @@ def shape_problems(data: dict[str, Any]) -> list[str]:
 
 
 def there_is(wrong: str, known: Collection[str]) -> str:
-    """What to write instead: the nearest, or all that there are, unless they are many."""
+    """Suggests what to write instead: the closest match, or else all choices if there are few."""
     near = get_close_matches(wrong.lower(), known, 1)
     if near:
         return f"; did you mean {near[0]!r}?"
@@ -224,7 +224,7 @@ class Play:
         self._queries: list[Query] = []
 
     def run(self) -> str:
-        """Gives what the nodes hold in the end and the trace. Raises `NotSo`."""
+        """Returns each node's final view, and the trace. Raises `NotSo`."""
         cluster, scenario = self._cluster, self._scenario
         for node in cluster.nodes:
             node.on_event(self._answer)
@@ -266,7 +266,7 @@ class Play:
                 self._queries.append(done)
 
     def _expect(self) -> str:
-        """Waits for what is expected; says how long it took to agree."""
+        """Waits for what is expected; reports how long it took to agree."""
         cluster, scenario, after = self._cluster, self._scenario, ""
         if scenario.agreed:
             took = cluster.wait_until(cluster.agreed, within=scenario.within)
@@ -287,5 +287,5 @@ class Play:
 
 
 def run(scenario: Scenario, seed: int) -> str:
-    """Plays it; gives what the nodes hold in the end and the trace. Raises `NotSo`."""
+    """Plays a scenario. Returns each node's final view, and the trace. Raises `NotSo`."""
     return Play(scenario, seed).run()

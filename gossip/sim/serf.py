@@ -67,13 +67,13 @@ class Query:
             yield self._answers.pop(0)
 
     def responses(self) -> dict[str, bytes]:
-        """The responses so far, by node, those not taken before."""
+        """The responses so far, by node, except those already taken."""
         return {
             each.node: each.payload for each in self._answers if isinstance(each, QueryResponse)
         }
 
     def acks(self) -> set[str]:
-        """The nodes whose acks came so far, those not taken before."""
+        """The nodes that have acked so far, except those already taken."""
         return {each.node for each in self._answers if isinstance(each, QueryAck)}
 
     def close(self) -> None:
@@ -94,8 +94,9 @@ class Query:
 
 
 class Queries:
-    """The running queries of one node, by their numbers. Unlike those of a `gossip.Node`, they run
-    on when they are garbage: that is noticed at another moment in each run."""
+    """The running queries of one node, by their numbers. Unlike those of a `gossip.Node`, they keep
+    running when unreferenced, because garbage collection happens at a different moment in each
+    run."""
 
     def __init__(self, cancel: Callable[[int], None]) -> None:
         self._cancel = cancel
@@ -142,7 +143,7 @@ class SimulatedLayer(Layer[Query]):
         self._ended = False
 
     def attach(self, core: Swim) -> None:
-        """The core is made and does not run yet."""
+        """Called when the core has been created, before it runs."""
         self.attach_core(core, self)
         limit = self.config.query_response_size_limit
         self._answers = Answers(self.name, self.serf, self._ring, limit)
@@ -167,7 +168,7 @@ class SimulatedLayer(Layer[Query]):
             else:
                 callback()
 
-        # Rounded up, so that by then it is what it was to wait for.
+        # Rounded up, so that the timer never fires early.
         return self._pool.call_later(ceil(seconds * 1e9), ring)
 
     # What the layer asks for.

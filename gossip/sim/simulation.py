@@ -19,7 +19,7 @@ from gossip.sim.node import SimulatedNode, Which
 from gossip.sim.pool import MILLISECOND, SECOND, Pool
 
 BEGIN = 1_900_000_000
-"""About when the simulation is, in Unix seconds."""
+"""The approximate wall-clock time of the simulation, in Unix seconds."""
 
 _Said = tuple[int, str, bytes]
 
@@ -38,7 +38,7 @@ class Simulation:
 
     Args:
         size: how many nodes. They are called `node-0`, `node-1` and so on.
-        seed: of everything random.
+        seed: determines everything random.
         config: a `Config` for nodes like `Memberlist`, or a `NodeConfig` for nodes like `Node`. All
             nodes use it. Addresses, files and seeds in it are ignored, but an IPv6 `bind` gives
             IPv6 addresses. None: `Config.lan()`.
@@ -138,7 +138,7 @@ class Simulation:
         Args:
             condition: a function without arguments.
             within: the most seconds of virtual time to wait.
-            step: seconds between two looks.
+            step: seconds between two checks.
 
         Raises:
             NotSo: the condition was not true in time. It is an AssertionError.
@@ -154,15 +154,13 @@ class Simulation:
         return self.now - began
 
     def agreed(self) -> bool:
-        """Whether all running nodes have exactly each other as living members, with their present
-        tags.
-        """
+        """Whether all running nodes see exactly the running nodes as alive, with their present
+        tags."""
         return self.pool.engine.agreed()
 
     def delivered(self) -> bool:
-        """Whether each user event reached all nodes exactly once that have been running since it
-        was sent.
-        """
+        """Whether each user event was delivered exactly once to every node that has been running
+        since it was sent."""
         told = {node: Counter(_said(event) for event in node.heard()) for node in self.living}
         return all(
             told[node][said] == 1
@@ -221,9 +219,9 @@ class Simulation:
         """Sets how bad the network is from now on.
 
         Args:
-            loss: part of the packets that are lost, 0 to 1.
+            loss: fraction of the packets that are lost, 0 to 1.
             delay: the shortest and the longest delay in seconds; None: as before.
-            duplicates: part of the packets that arrive twice, 0 to 1.
+            duplicates: fraction of the packets that arrive twice, 0 to 1.
         """
         self.pool.engine.network(loss=loss, duplicates=duplicates)
         if delay is not None:

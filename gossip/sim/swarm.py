@@ -1,9 +1,9 @@
-"""The random swarm: pools that a seed makes, to which happens what the seed draws, all checks on.
+"""The random swarm: a seed generates a pool and its faults, and all checks are on.
 
-A safety run has faults throughout. In a liveness run they stop, and then all that live must agree
-within a bound. Either way no rule of `gossip/sim/checks.pxi` and `serf_checks.pxi` may break at any
-entry of any node. A quarter of the pools have Serf's layer: what happens to them is also user
-events, queries, changes of tags and forced leaves, and to agree is to hold the same tags and
+A safety run has faults throughout. In a liveness run the faults stop, and all living nodes must
+then agree within a time limit. In both, every call into every core must obey the rules of
+`gossip/sim/checks.pxi` and `serf_checks.pxi`. A quarter of the pools have Serf's layer. They also
+get user events, queries, tag changes and forced leaves, and their nodes must agree on tags and
 statuses.
 """
 
@@ -21,11 +21,11 @@ from gossip.node_config import NodeConfig
 from gossip.sim import faults
 from gossip.sim.pool import MILLISECOND, SECOND, Pool, lan
 
-# Gossip and push/pulls, and calling those that were lost, each at its own pace.
+# Enough for gossip, push/pulls and reconnects to lost members, each at its own pace.
 AGREEMENT_NS = 900 * SECOND
 RETRY_JOIN_NS = 15 * SECOND
-# Halves that lost each other find each other before; some that never met, each of processes that
-# are new and whose joins broke, do not.
+# Halves that lost each other reconnect sooner than this. Halves that never met do not: they consist
+# of new processes whose joins failed.
 SEED_CALLS_NS = 300 * SECOND
 # Settings whose defaults differ with Serf's layer.
 OF_SERF = (
@@ -55,7 +55,7 @@ class Report:
     told: Counter[str] = field(default_factory=Counter)
     agreed_after: float | None = None
     trace: str = ""
-    wrong: tuple[int, int] = (0, 0)  # failures of living members, and those because of refusals
+    wrong: tuple[int, int] = (0, 0)  # false failures: all, and those caused by refusals
 
 
 def replay(seed: int, seconds: int) -> str:
@@ -74,13 +74,13 @@ def fail_if_broken(pool: Pool, seed: int, seconds: int) -> None:
 
 
 def has_serf(seed: int) -> bool:
-    """Of eight seeds two: one of an even number and one of an odd."""
+    """True for two of every eight seeds: one even and one odd."""
     return seed // 2 % 4 == 3
 
 
 def drawn_config(draws: Pool) -> NodeConfig:
-    """How Serf's layer of a pool behaves. The failed are not reaped: halves that have forgotten
-    each other do not find each other again."""
+    """Random settings for a pool's Serf layer. Failed members are not reaped: halves that have
+    forgotten each other do not find each other again."""
     return NodeConfig(
         tags={"role": "web", "life": "0"},
         heal_interval=10.0 + draws.random.below(30),
@@ -109,7 +109,7 @@ def drawn_settings(draws: Pool, config: NodeConfig | None) -> dict[str, int]:
 
 
 class Told:
-    """Who hears what the nodes of a pool are told, and answers most queries."""
+    """Receives the events of a pool's nodes, and answers most queries."""
 
     def __init__(self, report: Report, seed: int) -> None:
         self._told = report.told
@@ -122,8 +122,9 @@ class Told:
 
 
 def run(seed: int, seconds: int = 300, *, crash_evidence: bool = True) -> Report:
-    """One run; raises `Violation`. In each third pool some learn nothing from refusals and know no
-    silence, as older versions and library nodes do; without `crash_evidence` all are such."""
+    """One run; raises `Violation`. In every third pool, some nodes ignore refusals and have no
+    silence detection, like older versions and library nodes. Without `crash_evidence`, all nodes
+    are like that."""
     draws = Pool(0, lan(), seed)
     size = 3 + draws.random.below(8) if draws.random.below(3) else 3 + draws.random.below(62)
     report = Report(seed, size, serf=has_serf(seed))
@@ -164,7 +165,7 @@ def run(seed: int, seconds: int = 300, *, crash_evidence: bool = True) -> Report
 
 
 def settle(pool: Pool, report: Report, seconds: int) -> None:
-    """The faults end; agreement has to come, and to last for the rest of the run."""
+    """Ends the faults. The nodes must then agree, and keep agreeing for the rest of the run."""
     began = pool.engine.now
     faults.end_all(pool)
     agreed = False

@@ -1,4 +1,4 @@
-"""Many runs on many processors: in order whatever order they end in, or as they end."""
+"""Runs many tasks on many processors. Results come in the order of the tasks, or as they finish."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ Result = TypeVar("Result")
 class Effort:
     """How much of an experiment is run, and by how many processes.
 
-    Lifeguard's tables alone know `runs`, the most runs of a cell of their grid (None: as many as
-    the scenario says), and `keep`, a file of finished runs that are not run again.
+    Only Lifeguard's tables use `runs`, the maximum number of runs per cell of their grid (None: as
+    many as the scenario says), and `keep`, a file of finished runs that are not run again.
     """
 
     quick: bool = False
@@ -41,8 +41,8 @@ def each(function: Callable[[Task], Result], tasks: Iterable[Task], jobs: int) -
 def as_they_end(
     function: Callable[[Task], Result], tasks: Iterable[Task], jobs: int
 ) -> Iterator[tuple[Task, Result]]:
-    """Each task and its result, as soon as it is there. At most two tasks for each process are
-    queued, so an interrupted run loses little."""
+    """Yields each task with its result as soon as it finishes. At most two tasks for each process
+    are queued, so an interrupted run loses little."""
     if jobs <= 1:
         yield from ((task, function(task)) for task in tasks)
         return
@@ -62,6 +62,6 @@ def as_they_end(
 
 
 def leave_signals_to_the_parent() -> None:
-    """A process of a pool ends what it is at when all are interrupted, and is then sent away."""
+    """On Ctrl-C a worker finishes its current task, and the parent then ends it."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)

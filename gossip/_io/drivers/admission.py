@@ -118,7 +118,7 @@ class AdmissionAside(Admission):
         self._questions.put(question)
 
     def _leave_thread(self) -> None:
-        """It ends when it has answered what it was asked last."""
+        """The thread ends after it has answered its last question."""
         if self._questions is not None:
             self._questions.put(None)
             self._questions = None

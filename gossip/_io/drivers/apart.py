@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class ApartDriver(ThreadDriver):
-    """Runs one node on the loop of a portal, and lets other threads look in."""
+    """Runs one node on the loop of a portal, and lets other threads read its state."""
 
     admission_class = AdmissionAside
 

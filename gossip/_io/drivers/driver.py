@@ -94,7 +94,7 @@ class Driver:
         self._process = os.getpid()
         self._signals_come_here = threading.current_thread() is threading.main_thread()
         self._closed = False
-        self.name_lost = False  # to another node; it closed for that
+        self.name_lost = False  # another node won the name, so this one closed
         self._open()
         self.hub = hub
         hub.snapshot = self.snapshot
@@ -140,7 +140,7 @@ class Driver:
             bound = self.sockets.address
             self.address = advertised(bound, config.advertise_address, config.seeds)
             self.core = self._make_core()
-            self.core.share()  # with the other threads that look at it
+            self.core.share()  # with the other threads that read it
         except BaseException:
             self.sockets.close()
             raise
@@ -177,7 +177,7 @@ class Driver:
         if self._closed:
             raise ClosedError(f"node {self.name} was closed while it started")
         if self._config.trace_file is not None:
-            from gossip._io.reporting.trace import Trace  # only who wants it pays for it
+            from gossip._io.reporting.trace import Trace  # imported only when needed
 
             self._trace = Trace(self.name, self._config, self.keyring, self.address)
             self._copy_packets_to(self._trace)
@@ -272,8 +272,8 @@ class Driver:
             )
 
     def version(self) -> int:
-        """Of what users see of members; 0 if `check_open` would raise, except in the handler of a
-        signal, which may read what is kept."""
+        """A counter of the changes to members that users see. 0 if `check_open` would raise, except
+        in a signal handler, which may read cached answers."""
         return 0 if self._closed or self.loop.is_closed() else self.layer.version()
 
     def check(self) -> None:
@@ -317,12 +317,13 @@ class Driver:
         return future
 
     def push_pull(self, address: Address) -> None:
-        """Begins to exchange the state of the pool with a member. Nobody is told if it fails."""
+        """Begins to exchange the state of the pool with a member. A failure is not reported."""
         if not self.leaving:
             self.ask(lambda now: self.core.join(packed(address), address.port, b"", now))
 
     def question(self, name: bytes, payload: bytes, wait: float) -> asyncio.Future[bytes]:
-        """Asks a member over a stream, and waits at most `wait` seconds for the answer."""
+        """Sends a question to a member over a stream, and waits at most `wait` seconds for the
+        answer."""
         core, now, wait_ns = self.core, time.monotonic_ns(), round(wait * 1e9)
         request = core.ask(name, payload, wait_ns, now)
         future = self.requests.begin(request)
@@ -336,13 +337,14 @@ class Driver:
             self.pump()
 
     def tell(self, call: Callable[[], T]) -> T:
-        """Makes a call to the core that is finished when it returns."""
+        """Makes a call to the core that completes immediately."""
         result = call()
         self.pump()
         return result
 
     def put(self, call: Callable[[], T]) -> T:
-        """The same for a call that only queues something to be sent later, from any thread."""
+        """Like `tell`, for a call that only queues something to be sent later. Any thread may call
+        it."""
         if self._thread == threading.get_ident():
             self.check()
             return self.tell(call)
@@ -384,7 +386,7 @@ class Driver:
 
     @property
     def app_stalls(self) -> int:
-        """How often the node stopped answering because the event loop stood still. Only the thread
+        """How often the node stopped answering because the event loop was stalled. Only the thread
         driver does that."""
         return 0
 
@@ -401,7 +403,8 @@ class Driver:
         self._finish(self.endpoint.on_readable())
 
     def _on_timer(self) -> None:
-        # Loops may call early, uvloop by up to a millisecond: the core looks at the clock itself.
+        # Loops may call early, uvloop by up to a millisecond. That is harmless: the core checks the
+        # time itself.
         self._timer = None
         self._timer_deadline = NEVER
         self._finish(self.endpoint.tick())
@@ -443,7 +446,7 @@ class Driver:
             self.pump_soon()
 
     def pump_soon(self) -> None:
-        """Pumps again in the next turn of the loop, so that others have their turn before."""
+        """Pumps again in the next turn of the loop, so that other callbacks run first."""
         if not self._going_on:
             self._going_on = True
             self.loop.call_soon(self._go_on)

@@ -47,7 +47,7 @@ class InternalQueries:
             return
         answer = self._at_once.answer(ltime, number, name, payload)
         if answer is None and name == conflict.QUERY:
-            return  # this node's own question lasts to its end: a pool just met is to answer, too
+            return  # this node's query runs to its deadline, so a pool just met can answer too
         if answer is None:
             self._layer.serf.ignore(handle)
         else:
@@ -82,7 +82,8 @@ class InternalQueries:
             self._respond(handle, encode_key_response(response))
 
     async def _testify(self, handle: int, payload: bytes) -> None:
-        """Tells what this node knows about a member, or whether it reaches the one who asks."""
+        """Reports what this node knows about a member, or whether it can reach the node that
+        asks."""
         try:
             about, call_back = testimony.decode_request(payload)
         except WireError:

@@ -1,4 +1,4 @@
-"""Joins through seeds, and reports what came of each address."""
+"""Joins through seeds, and reports the outcome for each address."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Joiner:
         self._require_node_names = require_node_names
         self._call = call
         self._reminded = -math.inf
-        self.calls = 0  # of seeds that were no members, by `keep_calling`
+        self.calls = 0  # calls by `keep_calling` to seeds that were not members
         self._slots = asyncio.Semaphore(bounds.JOINS_AT_ONCE)
 
     async def join(self, seeds: Sequence[str], timeout: float | None) -> JoinReport:
@@ -150,9 +150,9 @@ class Joiner:
         """Calls seeds that are not members, one at a time. So pools that formed separately at the
         start become one, and failed members are found at new addresses.
 
-        Every `interval` (jitter 50 %) the node draws whether it is its turn: all nodes of a pool
-        together make about as many calls as there are seeds. Names are resolved again each time. An
-        address where no member has been for `heal_time` is not called any more.
+        Every `interval` (jitter 50 %) the node decides at random whether it is its turn: all nodes
+        of a pool together make about as many calls as there are seeds. Names are resolved again
+        each time. An address where no member has been for `heal_time` is not called any more.
         """
         loop = asyncio.get_running_loop()
         missing: dict[Address, float] = {}

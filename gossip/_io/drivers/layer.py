@@ -65,19 +65,19 @@ class UpperLayer(Protocol):
     """The abilities that the node does not have, because their settings are off."""
 
     def attach(self, host: Host) -> None:
-        """The core is made and does not run yet."""
+        """Called when the core has been created, before it runs."""
 
     async def prepare(self) -> None:
-        """The core is about to run."""
+        """Called just before the core runs."""
 
     def started(self) -> None:
-        """The core runs."""
+        """Called when the core has started."""
 
     def take(self, told: CoreEvent) -> MemberlistEvent | None:
         """Handles an event of the core. Returns the event that is left for the driver, or None."""
 
     def version(self) -> int:
-        """Rises whenever `members` would answer otherwise; 0 in a forked child."""
+        """Increases whenever the result of `members` changes; 0 in a forked child."""
 
     def members(self) -> list[Member]: ...
     def member(self, name: str) -> Member | None: ...
@@ -94,7 +94,7 @@ class UpperLayer(Protocol):
         """A simulated process has crashed: its files are closed as they are."""
 
     async def close(self) -> None:
-        """The core has ended."""
+        """Called after the core has stopped."""
 
 
 class PlainLayer:

@@ -1,8 +1,8 @@
 """Several nodes on one machine: the first one gets the port of `bind`, and is found there. Each
 further one takes a free port, and joins the one that has the port: its neighbour.
 
-When the neighbour ends, the next node that starts gets the port. It may know nobody. So all nodes
-with a free port look there again and again, and call whom they find.
+When the neighbour ends, the next node that starts gets the port. It may know no other member. So
+all nodes on a free port check that port periodically, and join the node that they find there.
 """
 
 from __future__ import annotations
@@ -31,9 +31,8 @@ Make = Callable[[Config], Driver]
 
 
 async def driver_at(config: Config, make: Make) -> tuple[Driver, Neighbour | None]:
-    """The driver at the port of the configuration; or, if another process has that port and a free
-    one will do, at a free one, with the neighbour to join. Raises BindError.
-    """
+    """Returns a driver at the configured port. If another process has that port and a free one is
+    allowed, returns a driver at a free port and the neighbour to join. Raises BindError."""
     place, loop = config.bind_address, asyncio.get_running_loop()
     end = loop.time() + bounds.NEIGHBOUR_START_SECONDS
     while True:
@@ -52,11 +51,11 @@ async def driver_at(config: Config, make: Make) -> tuple[Driver, Neighbour | Non
             raise _taken(
                 place, f"cannot bind {place}: it is taken, and nothing listens at {silent}"
             )
-        await asyncio.sleep(bounds.NEIGHBOUR_PAUSE)  # it has only begun to start, or ends
+        await asyncio.sleep(bounds.NEIGHBOUR_PAUSE)  # it is just starting, or ending
 
 
 def _at_a_free_port(config: Config, make: Make) -> Driver:
-    """Its name has the port, if nobody chose the name."""
+    """Makes a driver at a free port. A default name gets the port as a suffix."""
     for attempt in range(1, bounds.BIND_ATTEMPTS + 1):
         free = open_sockets(Address(config.bind_address.host, 0))
         free.close()
@@ -65,7 +64,7 @@ def _at_a_free_port(config: Config, make: Make) -> Driver:
             name = f"{name}-{free.address.port}"
         try:
             return make(replace(config, name=name, bind=str(free.address)))
-        except BindError as error:  # somebody was quicker
+        except BindError as error:  # another process took the port first
             if error.errno != errno.EADDRINUSE or attempt == bounds.BIND_ATTEMPTS:
                 raise
     raise AssertionError("the last attempt returns or raises")
@@ -75,7 +74,7 @@ class Neighbour:
     """The node at the port that this one did not get."""
 
     def __init__(self, config: Config) -> None:
-        """config: of this node."""
+        """config: the configuration of this node."""
         self._config = config
         self._place = self.address = place = config.bind_address
         self.places = [place]  # where others reach a node that is there
@@ -90,7 +89,7 @@ class Neighbour:
         return any(map(driver.up_at, self.places))
 
     async def listens(self) -> bool:
-        """Whether somebody listens there. `address` is then where."""
+        """Whether a process listens there. If so, `address` is set to its address."""
         for place in self.places:
             if await call(place) == "connected":
                 self.address = place
@@ -135,7 +134,7 @@ class Neighbour:
         return _taken(self._place, f"cannot bind {self._place}: it is taken by {whose}")
 
     async def watch(self, joiner: Joiner, driver: Driver) -> None:
-        """Calls whoever gets the port later and is no member yet."""
+        """Joins any process that gets the port later and is not a member yet."""
         await asyncio.sleep(2 * self._config.probe_interval)
         # Until other members watch the neighbour, a new process can take its place unnoticed.
         await joiner.call_again(self.address)
@@ -146,7 +145,8 @@ class Neighbour:
                 pause = bounds.NEIGHBOUR_LOOK_SECONDS
                 continue
             await joiner.call_again(self.address)
-            # It may become no member: another program, or a node that is about to end.
+            # It may never become a member: it can be another program, or a node that is about to
+            # end.
             pause = min(2 * pause, self._config.heal_interval)
 
 

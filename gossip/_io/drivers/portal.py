@@ -1,4 +1,5 @@
-"""A private event loop on a thread of its own, which other threads can call. It knows no node.
+"""A private event loop on a thread of its own, which other threads can call. It does not depend on
+a node.
 
 No thread can hang because of another one. The loop never waits for a caller. Each caller waits for
 an event of its own, which is set once. There is no lock, and at its end the loop sets all events.
@@ -78,7 +79,7 @@ class _Call(Generic[T]):
 
     def _open(self) -> None:
         self.done = True
-        with contextlib.suppress(RuntimeError):  # two threads have found that all is over
+        with contextlib.suppress(RuntimeError):  # two threads noticed the end at once
             self._gate.release()
 
     # On the thread that calls.
@@ -99,7 +100,7 @@ class _Call(Generic[T]):
 
 
 class _Loop(asyncio.SelectorEventLoop):
-    """An event loop that a forked child can let go of."""
+    """An event loop that a forked child can abandon."""
 
     def abandon(self) -> None:
         # Not `close`: that takes the pipe out of the epoll set, which is the parent's as well.
@@ -119,7 +120,7 @@ class Portal:
     def __init__(self) -> None:
         self._name = ""
         self._last: Work | None = None
-        self._once = threading.Lock()  # taken by who starts, and kept
+        self._once = threading.Lock()  # taken by `start`, and never released
         self._process = 0
         self._calls: set[_Call[Any]] = set()
         self._ends: set[_Call[None]] = set()
@@ -135,7 +136,7 @@ class Portal:
         self._last = last
 
     def rename(self, name: str) -> None:
-        """The node has another name since it has its port."""
+        """Sets the name, which can change when the node gets its port."""
         self._name = name
 
     def start(self) -> None:
@@ -172,9 +173,8 @@ class Portal:
         return self._call(begin, _patience(timeout), what)
 
     def here(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Calls a function on the loop that does not wait. On the loop itself, and before it runs,
-        it is called directly.
-        """
+        """Calls a non-blocking function on the loop. On the loop's own thread, or before the loop
+        runs, the function is called directly."""
         self.check_process()
         if self._is_mine() or self._loop is None:
             return function(*args, **kwargs)
@@ -335,13 +335,13 @@ class Portal:
 
 
 def _patience(timeout: float | None) -> float | None:
-    """How long a caller waits for the loop, which itself keeps to the timeout."""
+    """How long a caller waits for the loop, which enforces the timeout itself."""
     check_timeout(timeout)
     return None if timeout is None else timeout + bounds.CALL_GRACE_SECONDS
 
 
 def check_place(name: str) -> None:
-    """Whether this thread may wait: not on an event loop, and not in a signal handler."""
+    """Raises unless this thread may block: it may not on an event loop, or in a signal handler."""
     if asyncio._get_running_loop() is not None:
         raise WrongLoopError(
             f"node {name} was called on an event loop, which it would block: use gossip.Node "

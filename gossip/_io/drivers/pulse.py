@@ -1,6 +1,7 @@
-"""How late the application's event loop is: one slow timer that looks at the clock.
+"""Measures how late the application's event loop is, with one slow timer.
 
-It knows no node. While the loop does not run at all, only a thread can notice that (`_worker.pyx`).
+It does not depend on a node. While the loop does not run at all, only a thread can notice that
+(`_worker.pyx`).
 """
 
 from __future__ import annotations
@@ -13,7 +14,8 @@ from gossip._io import bounds
 
 
 class Pulse:
-    """Beats every `interval` seconds from `start` to `stop`; tells `on_beat` how late each was."""
+    """Beats every `interval` seconds from `start` to `stop`; calls `on_beat` with the delay of each
+    beat."""
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, interval: float, on_beat: Callable[[float], None]
@@ -23,7 +25,7 @@ class Pulse:
         self._on_beat = on_beat
         self._timer: asyncio.TimerHandle | None = None
         self._due = 0.0
-        # The most of the present half of the window, and of the one before.
+        # The longest delays in the current half of the window, and in the previous half.
         self._latest = self._before = 0.0
         self._half_ends = 0.0
 
@@ -36,8 +38,8 @@ class Pulse:
             self._timer.cancel()
 
     def lag(self) -> float:
-        """The most, in seconds, that the loop was late within the last LAG_WINDOW_SECONDS, and at
-        least half of them. A beat that is overdue at this moment counts."""
+        """The longest delay of the loop, in seconds, in a recent window of between half and all of
+        LAG_WINDOW_SECONDS. A beat that is overdue at this moment counts."""
         return max(self._latest, self._before, time.monotonic() - self._due)
 
     def _wait(self) -> None:

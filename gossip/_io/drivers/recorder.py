@@ -25,7 +25,7 @@ class Recorder:
     """Writes the lines of `snapshot` to its file, from `start` until it is closed. Call `read`
     first.
 
-    A write that fails is tried again later, and the node runs on; the log has each cause once.
+    A write that fails is tried again later, and the node runs on; each cause is logged once.
     `clocks` is called every half second, because a clock may change without an event.
     """
 
@@ -81,12 +81,12 @@ class Recorder:
         return before, Snapshot(before, len(data), rejoin_after_leave=rejoin)
 
     def start(self, reporter: Reporter) -> None:
-        """From now on it writes."""
+        """Starts writing."""
         self._reporter = reporter
         self._on_timer()
 
     def flush(self) -> None:
-        """Something was told: written now, if it is time."""
+        """Writes the pending lines, if they are due."""
         if self._timer is not None and self._writing is None:
             self._begin(self.snapshot.take(time.monotonic()))
 
@@ -126,13 +126,13 @@ class Recorder:
             self._timer = None
 
     def abandon(self) -> None:
-        """Closes the file without writing what waits."""
+        """Closes the file without writing pending changes."""
         self.silence()
         self._file.close()
 
     async def close(self) -> None:
-        """Writes what waits, and closes the file. If the disk hangs, this does not wait for it: the
-        file is closed when that write has ended."""
+        """Writes pending changes, and closes the file. If the disk hangs, this does not wait for
+        it: the file is closed when that write has ended."""
         if self._timer is None:
             return
         self.silence()

@@ -52,7 +52,7 @@ class Requests:
             future.set_result(value)
         else:
             future.set_exception(_error_of(printable(error)))
-            future.exception()  # a caller that has gone away is no news for the loop's log
+            future.exception()  # retrieved, so that asyncio does not log it if the caller is gone
 
     def fail_all(self, error: GossipError) -> None:
         for future in list(self._waiting.values()):
@@ -88,4 +88,4 @@ async def within(timeout: float | None, future: Awaitable[T], what: str) -> T:
         raise TimeoutExpired(f"{what} was not done within {timeout} s") from None
     finally:
         if isinstance(future, Coroutine):
-            future.close()  # with a wrong timeout it was not begun
+            future.close()  # never started if the timeout was invalid

@@ -51,7 +51,7 @@ class Seeding:
                 self._calling.append(asyncio.create_task(looks))
 
     def hurry(self) -> None:
-        """The node is to stop already: its start waits for seeds no longer."""
+        """The node is already being stopped: its start no longer waits for seeds."""
         self._hurried = True
         if self._first is not None:
             self._first.cancel()
@@ -62,7 +62,7 @@ class Seeding:
             self.retrying.cancel()
 
     def stop(self) -> None:
-        """No seed is called any more."""
+        """Stops calling seeds."""
         self.joined()
         for task in self._calling:
             task.cancel()

@@ -83,7 +83,7 @@ class SerfLayer(Layer[Query]):
         self._running: Running | None = None
         self._file: StateFile | None = None
         if config.state:
-            from gossip._io.handles.state import Running, State  # only who wants it pays for it
+            from gossip._io.handles.state import Running, State  # imported only when needed
 
             self._running = Running(name)
             self.state = State(self._running, name)
@@ -95,9 +95,9 @@ class SerfLayer(Layer[Query]):
         self._before = Replayed()
 
     def attach(self, host: Host) -> None:
-        """The core is made and does not run yet."""
+        """Called when the core has been created, before it runs."""
         self._host = host
-        self.name = host.name  # at a free port it can be another one than before
+        self.name = host.name  # at a free port the name may have changed
         if self.state is not None:
             self.state.owner = host.name
         self.attach_core(host.core, _LoopClock())
@@ -117,7 +117,7 @@ class SerfLayer(Layer[Query]):
             )
 
     async def prepare(self) -> None:
-        """The core is about to run. Raises ConfigError when a file cannot be read."""
+        """Called just before the core runs. Raises ConfigError when a file cannot be read."""
         if self._file is not None:
             await self._file.load()
         if self.recorder is not None:
@@ -126,7 +126,7 @@ class SerfLayer(Layer[Query]):
             self.serf.restore(*clocks)
 
     def started(self) -> None:
-        """The core runs."""
+        """Called when the core has started."""
         if self._file is not None:
             self._file.start()
         if self.recorder is not None:
@@ -135,7 +135,7 @@ class SerfLayer(Layer[Query]):
             self._rejoining = self._host.loop.create_task(self._rejoin(before))
 
     async def close(self) -> None:
-        """The core has ended."""
+        """Called after the core has stopped."""
         await close_all(
             self.coalescer.close,
             *(() if self._running is None else (self._running.wake,)),
@@ -242,10 +242,9 @@ class SerfLayer(Layer[Query]):
             self.recorder.snapshot.seen("clock", (self.serf.clocks()[0] - 1) & (2**64 - 1))
 
     async def _rejoin(self, before: Replayed) -> None:
-        """Calls the members of the snapshot in random order until one answers (Serf §16). Those
-        that are missing then, or had failed before, are called again and again, like members that
-        fail while the node runs.
-        """
+        """Calls the members of the snapshot in random order until one answers (Serf §16). Members
+        that are still missing then, or had failed before, are retried periodically, like members
+        that fail while the node runs."""
         reached, now = await self._reach_one(before), int(time.time())
         missing: dict[str, Lost] = {}
         for turn, (name, address) in enumerate(before.alive.items()):
@@ -262,7 +261,7 @@ class SerfLayer(Layer[Query]):
         self._host.pump()
 
     async def _reach_one(self, before: Replayed) -> bool:
-        known = list(before.alive)  # names alone: of 100,000 pairs the loop would feel the making
+        known = list(before.alive)  # only names: building 100,000 pairs would stall the loop
         core = self._host.core
         while known:
             name = known.pop(self._rng.below(len(known)))
@@ -319,7 +318,7 @@ class SerfLayer(Layer[Query]):
     async def testimonies(
         self, names: Iterable[str], about: str, timeout: float | None
     ) -> dict[str, Testimony]:
-        """Asks those of these members that know the question."""
+        """Asks those of these members that support the question."""
         knowing = [name for name in names if self._host.core.tells_run(encode_name(name))]
         payload = testimony.encode_request(about=about, call="" if about else self.name)
         queries = [
@@ -329,7 +328,7 @@ class SerfLayer(Layer[Query]):
         found: dict[str, Testimony] = {}
 
         async def read(query: Query) -> None:
-            async for answer in query:  # as they come: they are compared with the clock
+            async for answer in query:  # as they arrive, since they are compared with the clock
                 if isinstance(answer, QueryResponse):
                     with suppress(WireError):
                         name, payload = answer.node, answer.payload

@@ -36,7 +36,7 @@ class Sockets:
         """Bytes of UDP receive buffer as the system reports them."""
         try:
             return self.udp.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
-        except OSError:  # closed, while another thread looks
+        except OSError:  # closed while another thread reads it
             return 0
 
     def lost_in_kernel(self) -> int:
@@ -75,7 +75,7 @@ def open_sockets(bind: Address) -> Sockets:
 def polled(udp: socket.socket, events: int) -> select.epoll:
     """A descriptor that is readable while the socket has these events, or an error that came back.
 
-    uvloop gives up a descriptor that has an error; refused packets are such errors.
+    uvloop stops polling a descriptor that has an error; refused packets are such errors.
     """
     poll = select.epoll()
     poll.register(udp, events)

@@ -1,9 +1,9 @@
 """The file of shared records: an SQLite database, so that they outlive a stop of the whole pool.
 
-Read before the node joins, and written by one thread at a time, the changes of half a second in one
-transaction. If the pool ran on for two days without this node, the file may hold what was deleted
-and forgotten since: it is put aside. So is a damaged one. On a full disk the node runs, and writes
-when there is room.
+It is read before the node joins. One thread at a time writes it, with the changes of half a second
+in one transaction. If the pool ran on for two days without this node, the file may hold records
+that have since been deleted and forgotten, so it is put aside. So is a damaged one. On a full disk
+the node runs, and writes when there is room.
 """
 
 from __future__ import annotations
@@ -46,10 +46,10 @@ INSERT INTO hours SELECT ? - 1, at FROM written WHERE NOT EXISTS (SELECT * FROM 
 """
 _FORGET = "DELETE FROM records WHERE value IS NULL AND stamp < ?"
 SMALL_MAX = 65536
-"""Bytes of a value that release 0.1 can read: it does not start with a longer one in `records`."""
+"""The longest value that release 0.1 can read: it fails to start with a longer one in `records`."""
 
 FIRST_HOUR = 1000
-"""Where the count of a pool's hours begins: older files are below."""
+"""The initial count of a pool's hours; older files have lower counts."""
 
 _BEGIN = b"SQLite format 3\0"
 _DAMAGED = sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB
@@ -59,10 +59,11 @@ Row = tuple[bytes, bytes | None, bytes]
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What a file has.
+    """The contents of a file.
 
-    hours: how long the pool had run when it was written. doubt: whether this node was away for two
-    days lately, in which the pool may have run. since: from when on it remembers deletions.
+    hours: how long the pool had run when the file was written. doubt: whether this node was
+    recently away for two days, during which the pool may have run. since: the file remembers
+    deletions from this time on.
     """
 
     rows: Sequence[Row] = ()
@@ -81,7 +82,7 @@ class Database:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.hour = 0  # of the last write
-        self.since = 0  # from when on deletions are remembered
+        self.since = 0  # deletions are remembered from this time on
         # A node that ends does not wait long for a read or a write, but the connection must: SQLite
         # can crash if one thread closes it while another one uses it.
         self._lock = threading.RLock()
@@ -93,7 +94,7 @@ class Database:
         with self._lock:
             try:
                 return self._read(self._opened(), now)
-            except sqlite3.OperationalError:  # also what readers share needs room
+            except sqlite3.OperationalError:  # even shared reading needs disk space
                 self.close()
                 return self._read(self._opened("EXCLUSIVE"), now)
             finally:
@@ -119,8 +120,8 @@ class Database:
 
     def mend(self, error: Exception) -> bool:
         """Puts the file aside if this error says that it is damaged, and returns whether it was. A
-        file that begins with other bytes than a database, or than the zeros that a crash can leave,
-        is not damaged, but somebody else's."""
+        file that begins neither like a database nor with the zeros that a crash can leave is not
+        damaged: it belongs to something else."""
         if _kind_of(error) not in _DAMAGED:
             return False
         with self.path.open("rb") as file:
@@ -131,19 +132,20 @@ class Database:
         return ours
 
     def put_aside(self, word: str) -> None:
-        """Renames the file, so that the next call begins another."""
+        """Renames the file, so that the next call creates a new one."""
         with self._lock:
             self.close()
             self.hour = 0
-            for end in "", "-wal", "-shm":  # what belongs to it
+            for end in "", "-wal", "-shm":  # the database and its side files
                 with suppress(FileNotFoundError):
                     Path(f"{self.path}{end}").replace(f"{self.path}.{word}{end}")
 
     def write(self, rows: Iterable[RecordRow], now: int, hours: int) -> int:
-        """Changes since the last call; a record without a stamp is remembered no more.
+        """Writes the changes since the last call; a record without a stamp is removed.
 
         Once an hour, also removes old deletions: the core drops them without an event. A stamp
-        begins with its milliseconds, in six bytes. Returns from when on deletions are remembered.
+        begins with its milliseconds, in six bytes. Returns the time from which deletions are
+        remembered.
         """
         rows, hour = list(rows), now // 3600
         with self._lock, self._opened() as file:
@@ -164,7 +166,7 @@ class Database:
         return self.since
 
     def close(self) -> None:
-        """The next call opens it again."""
+        """Closes the file; the next call opens it again."""
         with self._lock:
             if self._open is not None:
                 self._open.close()
@@ -180,7 +182,7 @@ class Database:
         if self._ended:  # a call that was given up before it began
             raise sqlite3.ProgrammingError("the node has ended")
         if self._open is None:
-            self.path.touch(0o600)  # only for its owner, as SQLite then makes those beside it
+            self.path.touch(0o600)  # owner only; SQLite gives its side files the same mode
             file = sqlite3.connect(self.path, check_same_thread=False)
             try:
                 file.execute(f"PRAGMA locking_mode = {locking}")
@@ -194,7 +196,7 @@ class Database:
 
 
 def _remembered(file: sqlite3.Connection, hours: int, now: int) -> int:
-    """When the pool had run for three days less than by now."""
+    """The time at which the pool had run three days less than it has now."""
     days = bounds.STATE_DELETION_SECONDS
     before = "SELECT max(at) FROM hours WHERE hour <= ?"
     (at,) = file.execute(before, (hours - days // 3600,)).fetchone()
@@ -220,7 +222,7 @@ class StateFile:
         self._task: asyncio.Task[None] | None = None
 
     async def load(self) -> None:
-        """Hands the core what the file has. Raises ConfigError if the path is that of no such
+        """Loads the file's records into the core. Raises ConfigError if the path is not a state
         file."""
         path, now = self._database.path, int(time.time())
         if await on_disk(self._host.loop, partial(is_empty, path)):
@@ -251,8 +253,8 @@ class StateFile:
         return 0
 
     async def _went_on(self, error: Exception) -> bool:
-        """Says what is wrong with the file, and puts a damaged one aside. The other members have
-        what it had. False: the path is that of no such file."""
+        """Logs what is wrong with the file, and puts a damaged one aside; the other members have
+        its records. Returns False if the path is not a state file."""
         path, mend = self._database.path, partial(self._database.mend, error)
         with suppress(OSError):
             if await on_disk(self._host.loop, mend):
@@ -282,8 +284,8 @@ class StateFile:
                 self.failing = False
 
     async def _write(self) -> None:
-        """All that changed since the last write. One that fails changes no place, so that the next
-        one writes it as well."""
+        """Writes all changes since the last write. A failed write does not advance the position, so
+        the next write includes its changes."""
         place, more = self._place, True
         rows: list[RecordRow] = []
         while more:
@@ -312,7 +314,7 @@ class StateFile:
         self._place = place
 
     def _failed(self, why: object) -> None:
-        """Says it once, until a write succeeds."""
+        """Logs the error once, until a write succeeds."""
         if self.failing:
             return
         self.failing = True
@@ -327,12 +329,12 @@ class StateFile:
             self._task = None
 
     def abandon(self) -> None:
-        """Closes the file without writing what waits."""
+        """Closes the file without writing pending changes."""
         self.silence()
         self._database.end()
 
     async def close(self) -> None:
-        """Writes what waits, and closes the file; a disk that stands still is not waited for."""
+        """Writes pending changes, and closes the file. Does not wait for a disk that hangs."""
         task, self._task = self._task, None
         if task is not None:
             task.cancel()

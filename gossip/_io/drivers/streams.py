@@ -40,7 +40,7 @@ class Guest(Protocol):
     mark: bytes
 
     def welcome(self, transport: asyncio.Transport, received: bytes) -> None:
-        """Takes a connection over. `received` is what came behind the mark."""
+        """Takes a connection over. `received` is what came after the mark."""
 
     def forked(self) -> None: ...
     async def close(self) -> None: ...
@@ -80,7 +80,7 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports have its methods but not its class.
         self._transport = cast(asyncio.Transport, transport)
-        self._transport.set_write_buffer_limits(0)  # not paused: the system has it all
+        self._transport.set_write_buffer_limits(0)  # so not paused means all is sent
         name = transport.get_extra_info
         self._streams.made(self, name("peername"), name("sockname"))
 
@@ -141,7 +141,7 @@ class Connection(asyncio.Protocol):
             self._after(self._streams.tcp_timeout, self._cut_off)
 
     def descriptor(self) -> int:
-        """The number of its socket; -1 when it has none, or none any more."""
+        """The file descriptor of its socket; -1 if it has no socket yet, or no longer has one."""
         sock = None if self._transport is None else self._transport.get_extra_info("socket")
         return -1 if sock is None else int(sock.fileno())
 
@@ -235,7 +235,7 @@ class Streams:
 
     def listen(self, sock: socket.socket) -> None:
         """Accepts streams from now on. The socket then belongs to this object."""
-        keep_alive(sock)  # those that it accepts are as it is
+        keep_alive(sock)  # accepted sockets inherit this
         self._listener = Listener(self.loop, sock, self._accepted, self._short_of)
 
     def command(self, command: StreamCommand) -> None:
@@ -244,7 +244,8 @@ class Streams:
             case ("open", stream, ip, port):
                 task = self.loop.create_task(self._dial(stream, ip, port))
                 self._dialling[stream] = task
-                # Not by the task itself: one that is cancelled before its first step has none.
+                # Not done in the task itself: a task that is cancelled before its first step never
+                # runs.
                 task.add_done_callback(lambda _: self._dialling.pop(stream, None))
             case ("write", stream, data):
                 if stream in self._by_stream:
@@ -256,7 +257,7 @@ class Streams:
 
     def forked(self) -> None:
         """Called in a forked child: replaces the parent's connections."""
-        if self._closed:  # none is left, and what were their numbers may be others'
+        if self._closed:  # all are closed, and their descriptors may have been reused
             return
         self.silence()
         streams = [connection.descriptor() for connection in self._connections]
@@ -399,7 +400,7 @@ class Streams:
             await self.loop.connect_accepted_socket(lambda: connection, sock)
 
     def _welcomed(self, sock: socket.socket, task: asyncio.Task[None]) -> None:
-        """Not by the task itself: one that is cancelled before its first step has none."""
+        """Cleans up outside the task: a task that is cancelled before its first step never runs."""
         self._accepting.discard(task)
         self._unborn.discard(sock)
         if task.cancelled() or task.exception() is not None:
@@ -428,7 +429,7 @@ class Streams:
                 self._give_way()
 
     async def _connect(self, stream: int, ip: bytes, port: int) -> None:
-        """As `create_connection` does by itself, but a child of a fork can find the socket."""
+        """Does what `create_connection` does, but lets a forked child find the socket."""
         family = socket.AF_INET6 if len(ip) == 16 else socket.AF_INET
         sock = socket.socket(family, socket.SOCK_STREAM)
         self._unborn.add(sock)

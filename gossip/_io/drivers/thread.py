@@ -97,7 +97,7 @@ class ThreadDriver(Driver):
             self._stop()
 
     def forked(self) -> None:
-        # The thread stayed behind in the parent, to whom the descriptors belong.
+        # The thread exists only in the parent, which owns the descriptors.
         _threads.discard(self)
         super().forked()
         self._apart.detach()
@@ -123,7 +123,7 @@ class ThreadDriver(Driver):
 
     @property
     def _patience(self) -> float:
-        """How long the event loop may stand still before this node falls silent; 0: for ever."""
+        """How long the event loop may be stalled before this node falls silent; 0: for ever."""
         return self._config.app_stall_timeout or 0.0
 
     def _pulse_seconds(self) -> float:
@@ -134,7 +134,7 @@ class ThreadDriver(Driver):
         super()._on_beat(late)
 
     def _on_news(self) -> None:
-        if self.closed:  # in a forked child that turns its loop, the news are the parent's
+        if self.closed:  # a forked child runs its loop: the events are the parent's
             return
         self._worker.heard()
         self._finish(WAITING)
@@ -154,7 +154,7 @@ def make_driver(
     hub: Hub,
     layer: UpperLayer,
 ) -> Driver:
-    """The driver that a configuration names; "auto" is a thread, unless that would not help."""
+    """The driver that a configuration names; "auto" uses a thread, unless that would not help."""
     threaded = config.driver == "thread"
     if config.driver == "auto":
         held = aead.needs_gil and keyring.keys
@@ -167,7 +167,7 @@ MakeDriver: TypeAlias = Callable[[str, Config, Keyring, Backend, Hub, UpperLayer
 
 
 class Parts(NamedTuple):
-    """What a node has of another kind when it runs on a private loop (`apart.py`).
+    """The parts of a node that differ when it runs on a private loop (`apart.py`).
 
     start: how a program starts it, for error texts.
     """
@@ -181,7 +181,8 @@ PARTS = Parts()
 
 
 def _serve(worker: Worker, name: str, patience: float) -> None:
-    """The thread. It needs no GIL while it serves; when it has fallen silent it can wait for it."""
+    """The thread's function. It needs no GIL while it serves; once it has fallen silent, it can
+    afford to wait for the GIL."""
     while worker.run():
         text = (
             "%s: its event loop has been blocked for %g s (app_stall_timeout): the node stops "
@@ -193,7 +194,7 @@ def _serve(worker: Worker, name: str, patience: float) -> None:
 
 
 def _stop(worker: Worker, thread: threading.Thread, process: int) -> None:
-    """Ends the thread; it needs a moment and the GIL to end. A forked child has none."""
+    """Ends the thread; it needs a moment and the GIL to end. A forked child has no such thread."""
     if process != os.getpid():
         return
     worker.stop()

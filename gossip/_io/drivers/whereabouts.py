@@ -1,4 +1,4 @@
-"""Whether others reach a node at the address that it says, and which one it says instead."""
+"""Checks whether others reach a node at its advertised address, and chooses another one if not."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from gossip.members import Address, Member, encode_name
 
 
 class Node(Protocol):
-    """What is needed of a driver."""
+    """What `Whereabouts` needs from a driver."""
 
     name: str
     loop: asyncio.AbstractEventLoop
@@ -42,9 +42,9 @@ class Whereabouts:
     """The address of one node.
 
     A node that is bound to all addresses, without `advertise`, is free to choose. While it is
-    alone, it takes the address of this machine through which it speaks to another node. Later it
-    moves only if nobody reaches it where it is, and to where others see it. A node that is not free
-    gets a warning instead, which names both addresses and the setting.
+    alone, it takes the address of this machine through which it talks to another node. Later it
+    moves only if no member reaches its address, and then to the address at which others see it. A
+    node that is not free gets a warning instead, which names both addresses and the setting.
     """
 
     def __init__(self, node: Node, config: Config, bound: Address) -> None:
@@ -57,7 +57,7 @@ class Whereabouts:
         self._tried = {node.address.host}
         self._local = addresses.is_here(node.address.host)
         self._seed: Address | None = None  # the last one that answered
-        self._twins: set[str] = set()  # members that have said the address of this node
+        self._twins: set[str] = set()  # members that have advertised this node's address
         self._told: dict[str, Address] = {}
 
     # Before others know the address.
@@ -81,7 +81,7 @@ class Whereabouts:
             self._warn_of_loopback(seed)
 
     def met(self, seed: Address) -> None:
-        """The seed has answered, after it told who the members are."""
+        """The seed has answered, and has sent its list of members."""
         self._seed = seed
         if self._free and self._twins:
             self._ask(seed, _nobody)
@@ -90,7 +90,7 @@ class Whereabouts:
 
     def udp_fails(self, member: Member, blame: Callable[[], None]) -> None:
         """UDP between this node and a living member fails. If the address of this node is the
-        cause, that is mended or logged; if not, `blame` is called."""
+        cause, that is fixed or logged; if not, `blame` is called."""
         if self._is_cut_off_from(member.address):
             self._warn_of_loopback(member.address)
         elif self._is_reached():
@@ -110,18 +110,19 @@ class Whereabouts:
         self._warn(member.name, member.address, text)
 
     def is_wrong_of(self, member: Member) -> bool:
-        """Whether it was logged that nobody reaches this member at its address."""
+        """Whether it was logged that this member is unreachable at its address."""
         return self._told.get(member.name) == member.address
 
     def see(self, event: Event) -> None:
-        """Looks for members that say the address of this node."""
+        """Looks for members that advertise the address of this node."""
         if not isinstance(event, MemberJoined | MemberRefuted):
             return
         member, node = event.member, self._node
         if member.address != node.address or member.name == node.name:
             return
         own = node.core.member(encode_name(node.name))
-        # One that was started earlier may have ended, and this node has its place.
+        # A member that was started earlier may have ended, and this node may have taken over its
+        # address.
         lives = isinstance(event, MemberRefuted) or own is None or member.incarnation >= own[6]
         text = (
             f"{member.name} advertises {member.address}, the same address as this node: set "
@@ -135,7 +136,7 @@ class Whereabouts:
         self._twins.add(member.name)  # the first time, the other one may still move
 
     def _ask(self, other: Address, blame: Callable[[], None]) -> None:
-        """Asks a node where it sees this one; it may not know that question."""
+        """Asks a node at which address it sees this one; it may not support that question."""
         ip, core = packed(other), self._node.core
         asked = self._node.ask(lambda now: core.ask_source(ip, other.port, now))
         asked.add_done_callback(partial(self._seen, other, blame))
@@ -173,7 +174,7 @@ class Whereabouts:
         return addresses.is_loopback(self._bound.host) and not addresses.is_loopback(other.host)
 
     def _is_reached(self) -> bool:
-        """Whether a member has reached this node lately where it says that it is."""
+        """Whether a member has reached this node at its advertised address recently."""
         if self._local and not addresses.is_here(self._node.address.host):
             return False  # the machine does not have that address any more
         pinged = self._node.core.pinged
@@ -200,7 +201,7 @@ class Whereabouts:
             node.ask(lambda now: core.join(ip, port, b"", now))
 
     def _look_back(self, moved_to: Address) -> None:
-        """Some time after a move: was it of any use?"""
+        """Checks, some time after a move, whether it helped."""
         node = self._node
         if node.closed or node.address != moved_to or node.core.pinged or self._local:
             return
@@ -228,4 +229,4 @@ class Whereabouts:
 
 
 def _nobody() -> None:
-    """There is nothing else to blame."""
+    """Does nothing: there is no other cause to report."""

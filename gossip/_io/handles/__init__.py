@@ -1,1 +1,1 @@
-"""What a node gives its users to hold: subscriptions, queries, replicated state, keys."""
+"""The objects that a node gives to its users: subscriptions, queries, replicated state, keys."""

@@ -42,7 +42,7 @@ class Grace:
         self._listener = weakref.ref(listener)
         self._seconds = seconds
         self._failures: dict[str, tuple[MemberFailed, asyncio.TimerHandle]] = {}
-        self._silent: set[str] = set()  # as far as the listener was told
+        self._silent: set[str] = set()  # as last reported to the listener
 
     def wants(self, kind: type[Any]) -> bool:
         listener = self._listener()
@@ -52,7 +52,7 @@ class Grace:
         match event:
             case MemberFailed(member, process_ended=True):
                 self._release(member.name)
-                self._tell(event)  # nothing of it is back
+                self._tell(event)  # that process cannot come back
             case MemberFailed(member):
                 self._release(member.name)
                 timer = self._loop().call_later(self._seconds, self._release, member.name)
@@ -73,7 +73,7 @@ class Grace:
             listener.lose(count)
 
     def close(self) -> None:
-        """Publishes what waits, and then ends."""
+        """Publishes the pending events, and then ends."""
         for name in list(self._failures):
             self._release(name)
         listener = self._listener()
@@ -81,7 +81,7 @@ class Grace:
             listener.close()
 
     def _is_back(self, before: Member, member: Member) -> None:
-        """It had been suspected, which is over; and it may have changed."""
+        """Publishes that the suspicion of a member is over, and any change to the member."""
         if member.name in self._silent:
             self._tell(MemberAnswers(member))
         self._tell(MemberRefuted(member))
@@ -89,7 +89,8 @@ class Grace:
             self._tell(MemberUpdated(member))
 
     def _release(self, name: str) -> None:
-        """The time is over, or there is another event about that member."""
+        """Publishes a held-back failure: its time is over, or there is another event about that
+        member."""
         if name in self._failures:
             failure, timer = self._failures.pop(name)
             timer.cancel()

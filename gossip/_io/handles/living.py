@@ -42,9 +42,8 @@ class Living:
     async def wait(
         self, count: int, changes: Subscription[Change], timeout: float | None
     ) -> list[Member]:
-        """Waits until there are `count` of them. Raises TimeoutExpired, which names those that are
-        there.
-        """
+        """Waits until there are `count` of them. Raises TimeoutExpired, which names the members
+        found so far."""
         if not isinstance(count, int):
             raise WrongTypeError(
                 f"the number of members to wait for must be a whole number, not {count!r}"

@@ -51,7 +51,7 @@ class Pipe(Generic[T]):
                 return None
 
     def _fetch(self, seconds: float | None) -> bool:
-        """Waits until something is ready or all is over; False when neither came in time."""
+        """Waits until something is ready or the source has ended; False on timeout."""
         try:
             return self.portal.wait(seconds, lambda: self._fill(seconds), self._what)
         except ClosedError:
@@ -79,7 +79,7 @@ class Pipe(Generic[T]):
         self._take_over(sys.maxsize)
 
     def _take_over(self, at_most: int) -> None:
-        """What is there already. An iterator that would wait is not begun."""
+        """Takes the items that are ready, and does not wait for more."""
         for _ in range(at_most):
             step = cast(Generator[Any, None, T], self._source.__anext__().__await__())
             try:

@@ -44,7 +44,7 @@ class PoolKeys:
     async def remove(
         self, key: bytes | str, *, relay_factor: int = 0, timeout: float | None = None
     ) -> KeyReport:
-        """Makes every member forget this key, which none may encrypt with any more."""
+        """Makes every member forget this key; no member may still be encrypting with it."""
         return await self._change(key_queries.REMOVE, key, relay_factor, timeout)
 
     async def list(self, *, relay_factor: int = 0, timeout: float | None = None) -> KeyReport:

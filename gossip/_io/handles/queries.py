@@ -36,7 +36,7 @@ class Query:
         self.ltime = ltime
         self.deadline = deadline
         self.members = members
-        self.lost = 0  # as programs may read it; the core bounds how many may answer
+        self.lost = 0  # kept for programs that read it; the core limits the answers
         self.early = False
         self._cancel = cancel
         self._answers: list[QueryAck | QueryResponse] = []
@@ -96,7 +96,7 @@ class Query:
         self._news.set()
 
     async def _wait(self) -> None:
-        """Until something came, or all is over."""
+        """Waits until an answer arrives or the query ends."""
         self._news.clear()
         await self._news.wait()
 
@@ -105,7 +105,7 @@ class Query:
 
 
 class Queries:
-    """The queries under way by their ids. One that nobody holds any more is given up."""
+    """The running queries, by id. A query that is no longer referenced is cancelled."""
 
     def __init__(self, cancel: Callable[[int], None]) -> None:
         self._cancel = cancel

@@ -55,7 +55,7 @@ class Running:
         return self._records
 
     def _version(self) -> int:
-        """0 if `look` would raise, except in the handler of a signal."""
+        """The version of the records; 0 if `look` would raise, except in a signal handler."""
         host, records = self._host, self._records
         if host is None or records is None or host.closed or host.loop.is_closed():
             return 0
@@ -92,7 +92,8 @@ class Running:
                 del self._waiting[prefix]
 
     def changed(self) -> None:
-        """Some records have changed: wakes those who wait for them, and lets the others sleep."""
+        """Some records have changed: wakes the callers that wait for them, and lets the others
+        sleep."""
         if not self._waiting or self._records is None:
             return
         lengths = {len(prefix) for prefix in self._waiting}
@@ -176,7 +177,7 @@ class Watch:
 
 
 class Followed(Writable):
-    """How records are waited for."""
+    """The methods that wait for records."""
 
     _running: Running
 
@@ -211,7 +212,7 @@ class Followed(Writable):
             index = records.changed(prefix, self._followed, since)
             if index:
                 return index
-            since = seen  # so that many who wait for long do not look at all changes at each one
+            since = seen  # so that long waiters do not rescan all changes each time
             await self._running.change(prefix, seen)
 
     async def spread(self, *, timeout: float | None = None) -> None:

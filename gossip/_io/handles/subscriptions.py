@@ -71,7 +71,7 @@ class Subscription(Generic[E]):
         self._types = types
         self._limit = limit
         # Each fact with the number of messages that came before it. So a message takes only a place
-        # in its queue, also where somebody has many subscriptions and reads none.
+        # in its queue, also if a program has many subscriptions and does not read them.
         self._facts: OrderedDict[Hashable, tuple[int, Event]] = OrderedDict()
         self._messages: deque[_Droppable] = deque()
         self._message_bytes = 0
@@ -81,7 +81,7 @@ class Subscription(Generic[E]):
         self._snapshot_due = False
         self._closed = False
         self._reader: asyncio.Future[None] | None = None
-        self._grace: Grace | None = None  # held here alone
+        self._grace: Grace | None = None  # the only strong reference
 
     def _begin(self) -> None:
         self._facts["snapshot"] = 0, self._hub.snapshot()
@@ -246,9 +246,8 @@ class EventsOnly(Subscription[E]):
 
 
 def _key(event: Event) -> Hashable:
-    """What an event is about. If two events with the same key wait, the newer one replaces the
-    older.
-    """
+    """The subject of an event. If two events with the same key wait, the newer one replaces the
+    older."""
     if isinstance(event, NameConflict):
         return ("conflict", event.existing.name, event.address)
     if isinstance(event, PartitionHealed):
@@ -271,8 +270,8 @@ class Hub:
         loop: the loop of the node, from its start on. It need not run when events are published.
         snapshot: returns the present members; a driver replaces it by its own function.
         told: how many events there were, by type.
-        history: what `why` tells; the node makes it.
-        silent: why no events can come. A program that waits all the same finds it once in the log.
+        history: what `why` reports; the node creates it.
+        silent: why no events can come. It is logged once if a program waits anyway.
     """
 
     loop: asyncio.AbstractEventLoop
@@ -336,7 +335,8 @@ class Hub:
             subscription.close()
 
     def hint(self) -> None:
-        """Somebody has been waiting for some seconds: log why nothing comes, if it is known."""
+        """Called when a reader has waited for some seconds: logs why nothing comes, if it is
+        known."""
         if self.silent is not None and not self._hinted:
             self._hinted = True
             _log.warning("a program waits for events, but %s", self.silent)

@@ -1,4 +1,4 @@
-"""Remembers what happened to members in trouble, for `why`. Is told before any consumer."""
+"""Remembers what happened to members in trouble, for `why`. Gets events before any consumer."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ class History:
     """A listener of a node's events. A member without any trouble takes no room."""
 
     def __init__(self, node: str) -> None:
-        """node: the name of the one that remembers."""
+        """node: the name of the node that keeps this history."""
         self.node = node
         self._facts: OrderedDict[str, deque[Fact]] = OrderedDict()
 
     def of(self, name: str) -> tuple[Fact, ...]:
-        """From any thread."""
+        """The facts about a member. Any thread may call it."""
         return tuple(self._facts.get(name, ()))
 
     def wants(self, kind: type[Any]) -> bool:
@@ -45,8 +45,8 @@ class History:
             self._add(event.member.name, _fact(event, time.time(), self.node))
 
     def unreached(self, name: str, helpers: int, health: int, *, refused: bool) -> None:
-        """A probe of this node had no answer. Those that follow until something else happens say
-        nothing new."""
+        """Records a probe of this node that got no answer. Further ones are skipped until something
+        else happens."""
         for fact in reversed(self._facts.get(name, ())):
             if fact.kind in ("unreached", "failed", "left"):
                 return
@@ -58,11 +58,11 @@ class History:
         self._add(name, Fact(time.time(), "unreached", self.node, detail, health))
 
     def blocked(self, name: str, detail: str) -> None:
-        """It is alive, but UDP between it and this node fails."""
+        """Records that a member is alive, but UDP between it and this node fails."""
         self._add(name, Fact(time.time(), "blocked", self.node, detail))
 
     def elsewhere(self, name: str, detail: str) -> None:
-        """It is alive, but not where it says that it is."""
+        """Records that a member is alive, but not at its advertised address."""
         self._add(name, Fact(time.time(), "elsewhere", self.node, detail))
 
     def _add(self, name: str, fact: Fact) -> None:
@@ -75,10 +75,10 @@ class History:
         facts.append(fact)
 
     def lose(self, count: int) -> None:
-        """Only events that this one does not want are lost."""
+        """Does nothing: only events that the history ignores can be lost."""
 
     def close(self) -> None:
-        """What is known can still be asked."""
+        """Does nothing: the history can still be read."""
 
 
 def _fact(event: Event, now: float, node: str) -> Fact:

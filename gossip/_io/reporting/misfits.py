@@ -47,7 +47,8 @@ _PROBLEMS = {
 
 
 def _fault_of(error: str) -> str | None:
-    """The name of the error. What the other node says of this one is turned round."""
+    """The name of the error. An error that the other node reports is converted to this node's point
+    of view."""
     fault = fault_of(error.removeprefix(_THEY_SAY))
     if error.startswith(_THEY_SAY):
         return {"keyless": "unencrypted", "unencrypted": "keyless"}.get(str(fault), fault)

@@ -1,4 +1,5 @@
-"""Asks a node from outside: whoever asks is no member, and nobody notices."""
+"""Queries a node from outside its pool: the caller does not become a member, and the pool does not
+notice."""
 
 from __future__ import annotations
 
@@ -33,8 +34,8 @@ _SERF_SINCE = 2
 async def ask(
     address: Address, keys: Sequence[bytes], label: str, kind: str, body: dict[str, Any]
 ) -> tuple[str, dict[str, Any]]:
-    """Sends one message. Returns the decoded answer, or why there is none: `closed` for an end
-    without a word, `refused`, or what else came of it."""
+    """Sends one message. Returns the decoded answer, or the reason for its absence: `closed` if the
+    peer closed without answering, `refused`, or another error."""
     envelope = Envelope(keys=keys, label=label.encode(), refill=os.urandom)
     reply = StreamReader(envelope, reply=True, limit=_ANSWER_MAX)
     connected = heard = False
@@ -63,8 +64,8 @@ async def ask(
 
 
 async def answers_pings(address: Address, keys: Sequence[bytes], label: str) -> bool:
-    """Whether a node there answers a ping. Its thread does so even while its event loop stands
-    still, when nothing answers over TCP."""
+    """Whether a node there answers a ping. Its thread does so even while its event loop is stalled,
+    when nothing answers over TCP."""
     envelope = Envelope(keys=keys, label=label.encode(), refill=os.urandom)
     family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as own:
@@ -79,7 +80,7 @@ async def answers_pings(address: Address, keys: Sequence[bytes], label: str) -> 
 
 
 def refusal(answer: dict[str, Any]) -> str:
-    """What an answer says instead of what was asked for."""
+    """The error that an answer has instead of the requested data."""
     return str(answer.get("body", {}).get("Error") or answer.get("error") or "")
 
 
@@ -100,7 +101,7 @@ async def pool_at(address: Address, keys: Sequence[bytes], label: str) -> list[M
 async def pool_of(
     seeds: Sequence[str], port: int, keys: Sequence[bytes], label: str
 ) -> list[Member]:
-    """The members that the first seed knows that answers; none if no seed does."""
+    """The members known to the first seed that answers; empty if no seed answers."""
     asked = [asyncio.ensure_future(_pool_of(seed, port, keys, label)) for seed in seeds]
     try:
         for answer in asyncio.as_completed(asked):

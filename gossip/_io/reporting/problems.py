@@ -1,6 +1,4 @@
-"""Remembers what a node has noticed about itself that does not go away by itself, for
-`gossip doctor`.
-"""
+"""Remembers the lasting problems that a node has noticed about itself, for `gossip doctor`."""
 
 from __future__ import annotations
 
@@ -18,7 +16,7 @@ class Problems:
         self._known: OrderedDict[tuple[str, str], Problem] = OrderedDict()
 
     def note(self, code: str, where: str, text: str) -> None:
-        """The same problem at the same place counts once more."""
+        """Records a problem. The same problem at the same place increases its count."""
         times = 1 if (known := self._recent(code, where)) is None else known.times + 1
         self._known[code, where] = Problem(time.time(), code, where, text, times)
         self._known.move_to_end((code, where))

@@ -48,10 +48,10 @@ class Reporter:
         self.suppressed = 0
 
     def report(self, event: Event, now: float) -> None:
-        """The line of an event about membership or a late loop; other events have none."""
+        """Logs an event about membership or a late loop; other events are not logged."""
         match event:
             case MemberJoined(member) if member.name == self._node:
-                pass  # its start was told
+                pass  # its start was logged already
             case MemberJoined(member):
                 self.write(
                     logging.INFO, "joined", now, "%s joined, at %s", member.name, member.address

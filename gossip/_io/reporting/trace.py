@@ -31,11 +31,11 @@ _HEAD = struct.Struct("=qIHBB16s")  # `traced_t` of _udp.pyx
 _PACKET_BYTES_MAX = 65536
 _BEGIN = b'{"time": '
 
-# Byte strings that are no payload; all others are shown by their length.
+# Byte strings that are not payloads; all others are shown by their length.
 _SHOWN = frozenset({"Addr", "IP", "SourceAddr", "Target", "Vsn"})
 
-# How a user message begins that may be one of Serf's with a key in it: a query, its response, a
-# relay, and what these carry. And how the payload of a response with keys begins.
+# The first bytes of user messages that may be Serf messages with a key: a query, its response, a
+# relay, and what these carry. Also the first bytes of the payload of a response with keys.
 _MAY_HOLD_KEY = ("04", "05", "07", "08", "09")
 _KEY_RESPONSE = "08"
 
@@ -112,9 +112,8 @@ class TraceFile:
     """
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError, and ValueError for an existing file that is no trace, which stays as it
-        is.
-        """
+        """Raises OSError, and ValueError for an existing file that is not a trace, which stays as
+        it is."""
         self.path = path
         self._older = path.with_name(path.name + ".1")
         if self._older.exists():
@@ -136,7 +135,7 @@ class TraceFile:
 
 
 def _open(path: Path) -> int:
-    """Opens a trace to write on, or a new one."""
+    """Opens an existing trace for appending, or creates one."""
     flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     descriptor = os.open(path, flags, 0o600)
     try:

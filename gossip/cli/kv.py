@@ -25,7 +25,7 @@ def command() -> None:
 @click.argument("key")
 @options.rpc
 def get(rpc: options.Rpc, key: str) -> None:
-    """Print the raw value of a key; exit 1 if the key does not exist."""
+    """Print the raw value of a key; exit 1 if it does not exist."""
     found = ask(rpc, lambda client: client.ask("kv-get", key=key))
     if not found:
         raise click.ClickException(f"there is no key {key!r}")
@@ -72,7 +72,10 @@ def list_(rpc: options.Rpc, out: Output, prefix: str) -> None:
 @click.argument("prefix", default="")
 @options.rpc
 def export(rpc: options.Rpc, prefix: str) -> None:
-    """Print all keys that begin with PREFIX, in the JSON format of `consul kv export`."""
+    """Print all keys that begin with PREFIX, as JSON.
+
+    The format is that of `consul kv export`.
+    """
     found = ask(rpc, lambda client: client.ask("kv-get", key=prefix, tree=True))
     click.echo(json.dumps(found, indent=2))
 

@@ -51,7 +51,7 @@ async def test_who_tries_keys_does_not_fill_the_log(monkeypatch, caplog) -> None
         server._quiet_until = 0.0
         wire.send({"Command": "auth", "Seq": 50}, {"AuthKey": "another"})
         await wire.next()
-        assert caplog.messages[1].endswith("gave a wrong key; 49 others before it")
+        assert caplog.messages[1].endswith("gave a wrong key; 49 more were not logged")
 
 
 @pytest.mark.parametrize(

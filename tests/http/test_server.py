@@ -182,7 +182,12 @@ async def test_clients_are_told_which_methods_there_are_and_get_json_for_people(
         ("agent/service/register", {"Name": "x", "Kind": "connect-proxy"}, 400, "Destination"),
         ("agent/service/register", {"Name": "x", "Meta": {"a": "x" * 70000}}, 400, "65536"),
         ("agent/service/register", b"x" * (1 << 20) + b"x", 413, ""),
-        ("agent/check/register", {"Name": "c", "TTL": "1m", "ServiceID": ["x"]}, 400, "text"),
+        (
+            "agent/check/register",
+            {"Name": "c", "TTL": "1m", "ServiceID": ["x"]},
+            400,
+            "must be a string",
+        ),
         ("agent/service/register", None, 405, "PUT"),
         ("catalog/register", None, 405, "PUT"),
         ("agent/service/deregister/x%0a", b"", 404, r'"x\n"'),

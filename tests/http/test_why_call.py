@@ -31,7 +31,7 @@ async def test_gossip_why_names_what_keeps_one_service_from_another():
         await a.ask(REGISTER, PROXY | {"Check": {"TTL": "1h", "Name": "program"}})
         assert (await why("web", "db"))[1].endswith("is passing: on a, program is critical")
         await a.ask("agent/check/pass/service:db-proxy", b"")
-        assert await why("WEB", "db.dc1") == (0, "Nothing here keeps WEB from db.dc1.")
+        assert await why("WEB", "db.dc1") == (0, "Nothing here keeps WEB from calling db.dc1.")
         assert "no root of london" in (await why("web", "db.london"))[1]
         told = await a.ask("gossip/why-call?source=web.london&destination=db")
         assert [step["passes"] for step in told.json["steps"]] == [True, False, False, False, True]

@@ -368,7 +368,7 @@ def test_wrong_arguments_are_refused_as_ever() -> None:
 def test_a_start_that_takes_too_long_leaves_nothing_behind() -> None:
     with silent_seed() as (seed, _):
         a = node("a", seeds=[seed], retry_join=0)
-        with pytest.raises(gossip.TimeoutExpired, match="the start did not finish"):
+        with pytest.raises(gossip.TimeoutExpired, match="the start was not done"):
             a.start(timeout=0.05)
         assert gossip_threads() == []
         with pytest.raises(gossip.ClosedError):

@@ -120,7 +120,7 @@ async def test_events_that_are_too_long_or_nameless_are_refused() -> None:
             a.send_event("x", bytes(512))
         with pytest.raises(gossip.ArgumentError, match="that is not empty"):
             a.send_event("")
-        with pytest.raises(gossip.ArgumentError, match="a payload is bytes"):
+        with pytest.raises(gossip.ArgumentError, match="a payload must be bytes"):
             a.send_event("x", "text")  # type: ignore[arg-type]
         assert a.send_event("x") == 1
 

@@ -281,9 +281,7 @@ class Portal:
             except RuntimeError:
                 raise ClosedError(f"node {self._name} is closed") from None
             if not call.wait(patience):
-                raise TimeoutExpired(
-                    f"{what} did not finish in time: the node's thread is too busy"
-                )
+                raise TimeoutExpired(f"{what} was not done in time: the node's thread is too busy")
             return call.outcome()
         finally:
             self._calls.discard(call)

@@ -472,8 +472,8 @@ class Node(Memberlist):
             core, asked = self._running_here(timeout).core, encode_name(checked_name(member))
             if core.member(asked) is not None and not core.can(asked, "named_requests"):
                 raise RequestError(
-                    f"{printable(member)} was not asked, because it does not support named "
-                    "requests: it runs Go or an older release"
+                    f"{printable(member)} was not asked, because it knows no requests with a name: "
+                    "it runs Go or an older release"
                 )
             message = named(checked_text(name, "a request"), checked_payload(payload))
         answer = await super().request(member, message, timeout=timeout)

@@ -99,9 +99,7 @@ async def test_a_member_that_knows_no_names_is_not_asked_with_one() -> None:
         await driver.ask(lambda now: driver.core.change_ability("named_requests", False, now))
         while b._started().core.can(b"a", "named_requests"):
             await asyncio.sleep(0)
-        with pytest.raises(
-            gossip.RequestError, match="a was not asked, because it does not support"
-        ):
+        with pytest.raises(gossip.RequestError, match="a was not asked, because it knows no"):
             await b.request("a", b"x", name="cache")
         asked = asyncio.create_task(b.request(name="a", payload=b"as before", timeout=20))
         event = await parts.get(timeout=20)

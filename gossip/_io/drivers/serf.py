@@ -126,7 +126,7 @@ class SerfLayer(Layer[Query]):
             self.serf.restore(*clocks)
 
     def started(self) -> None:
-        """Called when the core has started."""
+        """The core runs."""
         if self._file is not None:
             self._file.start()
         if self.recorder is not None:

@@ -32,7 +32,7 @@ class History:
         self._facts: OrderedDict[str, deque[Fact]] = OrderedDict()
 
     def of(self, name: str) -> tuple[Fact, ...]:
-        """The facts about a member. Any thread may call it."""
+        """From any thread."""
         return tuple(self._facts.get(name, ()))
 
     def wants(self, kind: type[Any]) -> bool:

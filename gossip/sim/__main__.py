@@ -26,7 +26,8 @@ def main() -> None:
 @click.option("--seconds", default=300, help="Virtual seconds of a run.")
 @click.option("--jobs", default=1, help="Processes.")
 def swarm_command(seeds: int, first: int, seconds: int, jobs: int) -> None:
-    """Random pools with random faults and all checks on. Even seeds must agree at the end."""
+    """Runs random pools with random faults and all checks on. With an even seed, the nodes must
+    agree at the end."""
     run = partial(swarm.run, seconds=seconds)
     try:
         reports = list(work.each(run, range(first, first + seeds), jobs))
@@ -39,15 +40,16 @@ def swarm_command(seeds: int, first: int, seconds: int, jobs: int) -> None:
 
 
 def end_once(*_: object) -> None:
-    """What was finished is kept, and no process stays behind: for that a second Ctrl-C is ignored,
-    which would break off the first one's work and leave all waiting for each other."""
+    """Ends the run on the first Ctrl-C, and ignores further ones. They would interrupt the cleanup,
+    which keeps finished results and ends the workers, and leave the processes waiting for each
+    other."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     raise KeyboardInterrupt
 
 
 def put_in_place(page: str, name: str, result: Result) -> str:
-    """The page with the result between the marks of its name; all else stays."""
+    """The page with the result between the markers of its name; the rest is unchanged."""
     first, begin, rest = page.partition(f"<!-- {name}: begin -->\n")
     _, end, last = rest.partition(f"<!-- {name}: end -->")
     if not end:
@@ -60,17 +62,21 @@ def put_in_place(page: str, name: str, result: Result) -> str:
 @click.argument("names", type=click.Choice(list(PAPERS)), nargs=-1, required=True)
 @click.option("--quick", is_flag=True, help="The short form, as CI runs it.")
 @click.option("--jobs", default=1, help="Processes.")
-@click.option("--runs", type=click.IntRange(min=1), help="Lifeguard: most runs of a grid's cell.")
+@click.option(
+    "--runs",
+    type=click.IntRange(min=1),
+    help="Lifeguard: the maximum number of runs per cell of the grid.",
+)
 @click.option(
     "--keep",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Lifeguard: a file of finished runs, which grows; what is in it is not run again.",
+    help="Lifeguard: a file that collects finished runs; runs in it are not repeated.",
 )
 @click.option("--pictures", type=click.Path(path_type=Path), help="A folder for the pictures.")
 @click.option(
     "--page",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="A page that has a place for each experiment: the tables go there.",
+    help="A page with a marker for each experiment; the tables are written there.",
 )
 def paper_command(
     names: tuple[str, ...],
@@ -106,10 +112,10 @@ def paper_command(
 @click.argument("path", type=click.Path(exists=True, path_type=Path))
 @click.option("--seed", default=1)
 def run_command(path: Path, seed: int) -> None:
-    """Runs a scenario file and prints what the nodes hold in the end."""
+    """Runs a scenario file and prints each node's final view."""
     try:
         click.echo(scenario.run(scenario.load(path.read_bytes()), seed))
-    except GossipError as error:  # the file is wrong, or what it expects did not come
+    except GossipError as error:  # the file is wrong, or an expectation failed
         raise click.ClickException(str(error)) from None
 
 

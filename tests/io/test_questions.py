@@ -145,7 +145,7 @@ def test_without_async_it_is_asked_and_answered_alike() -> None:
 async def test_a_request_takes_the_timeouts_that_other_calls_take() -> None:
     async with node("a") as a, node("b", a) as b:
         events = a.events(gossip.MessageReceived)
-        with pytest.raises(gossip.ArgumentError, match="a timeout is a number of seconds"):
+        with pytest.raises(gossip.ArgumentError, match="a timeout must be a number of seconds"):
             await b.request("a", b"?", timeout="5")  # type: ignore[arg-type]
         request = asyncio.create_task(b.request("a", b"?", timeout=math.inf))
         await (await next_of(events, gossip.MessageReceived)).reply(b"!")

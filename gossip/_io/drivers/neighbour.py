@@ -1,8 +1,8 @@
 """Several nodes on one machine: the first one gets the port of `bind`, and is found there. Each
 further one takes a free port, and joins the one that has the port: its neighbour.
 
-When the neighbour ends, the next node that starts gets the port. It may know nobody. So all nodes
-with a free port look there again and again, and call whom they find.
+When the neighbour ends, the next node that starts gets the port. It may know no other member. So
+all nodes on a free port check that port periodically, and join the node that they find there.
 """
 
 from __future__ import annotations
@@ -31,9 +31,8 @@ Make = Callable[[Config], Driver]
 
 
 async def driver_at(config: Config, make: Make) -> tuple[Driver, Neighbour | None]:
-    """The driver at the port of the configuration; or, if another process has that port and a free
-    one will do, at a free one, with the neighbour to join. Raises BindError.
-    """
+    """Returns a driver at the configured port. If another process has that port and a free one is
+    allowed, returns a driver at a free port and the neighbour to join. Raises BindError."""
     place, loop = config.bind_address, asyncio.get_running_loop()
     end = loop.time() + bounds.NEIGHBOUR_START_SECONDS
     while True:
@@ -49,12 +48,14 @@ async def driver_at(config: Config, make: Make) -> tuple[Driver, Neighbour | Non
             return _at_a_free_port(config, make), neighbour
         if loop.time() > end:
             silent = " or ".join(map(str, neighbour.places or [place]))
-            raise _taken(place, f"cannot bind {place}: it is taken, and nobody listens at {silent}")
-        await asyncio.sleep(bounds.NEIGHBOUR_PAUSE)  # it has only begun to start, or ends
+            raise _taken(
+                place, f"cannot bind {place}: it is taken, and nothing listens at {silent}"
+            )
+        await asyncio.sleep(bounds.NEIGHBOUR_PAUSE)  # it is just starting, or ending
 
 
 def _at_a_free_port(config: Config, make: Make) -> Driver:
-    """Its name has the port, if nobody chose the name."""
+    """Makes a driver at a free port. A default name gets the port as a suffix."""
     for attempt in range(1, bounds.BIND_ATTEMPTS + 1):
         free = open_sockets(Address(config.bind_address.host, 0))
         free.close()
@@ -63,7 +64,7 @@ def _at_a_free_port(config: Config, make: Make) -> Driver:
             name = f"{name}-{free.address.port}"
         try:
             return make(replace(config, name=name, bind=str(free.address)))
-        except BindError as error:  # somebody was quicker
+        except BindError as error:  # another process took the port first
             if error.errno != errno.EADDRINUSE or attempt == bounds.BIND_ATTEMPTS:
                 raise
     raise AssertionError("the last attempt returns or raises")
@@ -73,7 +74,7 @@ class Neighbour:
     """The node at the port that this one did not get."""
 
     def __init__(self, config: Config) -> None:
-        """config: of this node."""
+        """config: the configuration of this node."""
         self._config = config
         self._place = self.address = place = config.bind_address
         self.places = [place]  # where others reach a node that is there
@@ -88,7 +89,7 @@ class Neighbour:
         return any(map(driver.up_at, self.places))
 
     async def listens(self) -> bool:
-        """Whether somebody listens there. `address` is then where."""
+        """Whether a process listens there. If so, `address` is set to its address."""
         for place in self.places:
             if await call(place) == "connected":
                 self.address = place
@@ -110,7 +111,7 @@ class Neighbour:
                 if report.reached:
                     break  # others know it by another address
                 (contact,) = report.seeds[0].contacts
-                raise self._stranger(f"somebody who cannot be joined: {contact.error}")
+                raise self._stranger(f"a process that cannot be joined: {contact.error}")
             if not report.reached and not await self.listens():
                 return  # it has just ended; `watch` finds the next one
             await asyncio.sleep(bounds.NEIGHBOUR_PAUSE)
@@ -127,13 +128,13 @@ class Neighbour:
         for each in driver.layer.members():
             if each.status == "alive" and not is_loopback(each.address.host):
                 text = f"a node with members on other machines, such as {each}"
-                raise self._stranger(f"{text}: bind an address that they reach")
+                raise self._stranger(f"{text}: bind an address that they can reach")
 
     def _stranger(self, whose: str) -> BindError:
         return _taken(self._place, f"cannot bind {self._place}: it is taken by {whose}")
 
     async def watch(self, joiner: Joiner, driver: Driver) -> None:
-        """Calls whoever gets the port later and is no member yet."""
+        """Joins any process that gets the port later and is not a member yet."""
         await asyncio.sleep(2 * self._config.probe_interval)
         # Until other members watch the neighbour, a new process can take its place unnoticed.
         await joiner.call_again(self.address)
@@ -144,12 +145,13 @@ class Neighbour:
                 pause = bounds.NEIGHBOUR_LOOK_SECONDS
                 continue
             await joiner.call_again(self.address)
-            # It may become no member: another program, or a node that is about to end.
+            # It may never become a member: it can be another program, or a node that is about to
+            # end.
             pause = min(2 * pause, self._config.heal_interval)
 
 
 def _taken(place: Address, text: str) -> BindError:
     """The error, with the process that has the port."""
     holder, again = holder_of(place), started_again(place, os.environ)
-    told = [text, f"the port is that of {holder}" if holder else None, again]
+    told = [text, f"the port belongs to {holder}" if holder else None, again]
     return BindError(errno.EADDRINUSE, "; ".join(filter(None, told)))

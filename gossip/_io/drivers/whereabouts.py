@@ -1,4 +1,4 @@
-"""Whether others reach a node at the address that it says, and which one it says instead."""
+"""Checks whether others reach a node at its advertised address, and chooses another one if not."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from gossip.members import Address, Member, encode_name
 
 
 class Node(Protocol):
-    """What is needed of a driver."""
+    """What `Whereabouts` needs from a driver."""
 
     name: str
     loop: asyncio.AbstractEventLoop
@@ -42,9 +42,9 @@ class Whereabouts:
     """The address of one node.
 
     A node that is bound to all addresses, without `advertise`, is free to choose. While it is
-    alone, it takes the address of this machine through which it speaks to another node. Later it
-    moves only if nobody reaches it where it is, and to where others see it. A node that is not free
-    gets a warning instead, which names both addresses and the setting.
+    alone, it takes the address of this machine through which it talks to another node. Later it
+    moves only if no member reaches its address, and then to the address at which others see it. A
+    node that is not free gets a warning instead, which names both addresses and the setting.
     """
 
     def __init__(self, node: Node, config: Config, bound: Address) -> None:
@@ -57,7 +57,7 @@ class Whereabouts:
         self._tried = {node.address.host}
         self._local = addresses.is_here(node.address.host)
         self._seed: Address | None = None  # the last one that answered
-        self._twins: set[str] = set()  # members that have said the address of this node
+        self._twins: set[str] = set()  # members that have advertised this node's address
         self._told: dict[str, Address] = {}
 
     # Before others know the address.
@@ -81,7 +81,7 @@ class Whereabouts:
             self._warn_of_loopback(seed)
 
     def met(self, seed: Address) -> None:
-        """The seed has answered, after it told who the members are."""
+        """The seed has answered, and has sent its list of members."""
         self._seed = seed
         if self._free and self._twins:
             self._ask(seed, _nobody)
@@ -90,7 +90,7 @@ class Whereabouts:
 
     def udp_fails(self, member: Member, blame: Callable[[], None]) -> None:
         """UDP between this node and a living member fails. If the address of this node is the
-        cause, that is mended or logged; if not, `blame` is called."""
+        cause, that is fixed or logged; if not, `blame` is called."""
         if self._is_cut_off_from(member.address):
             self._warn_of_loopback(member.address)
         elif self._is_reached():
@@ -100,31 +100,33 @@ class Whereabouts:
 
     def elsewhere(self, member: Member, source: str) -> None:
         """A member does not answer at its address, but pings this node from another one."""
-        detail = f"it does not answer at {member.address}, and speaks from {source}"
+        detail = f"it does not answer at {member.address}, and its packets come from {source}"
         self._node.hub.history.elsewhere(member.name, detail)
         text = (
-            f"{member.name} does not answer at {member.address}, where it says that it is; its "
-            f"packets come from {source}: set `advertise` there to an address that the others reach"
+            f"{member.name} does not answer at {member.address}, its advertised address; its "
+            f"packets come from {source}: set `advertise` on that node to an address that the "
+            "others can reach"
         )
         self._warn(member.name, member.address, text)
 
     def is_wrong_of(self, member: Member) -> bool:
-        """Whether it was logged that nobody reaches this member at its address."""
+        """Whether it was logged that this member is unreachable at its address."""
         return self._told.get(member.name) == member.address
 
     def see(self, event: Event) -> None:
-        """Looks for members that say the address of this node."""
+        """Looks for members that advertise the address of this node."""
         if not isinstance(event, MemberJoined | MemberRefuted):
             return
         member, node = event.member, self._node
         if member.address != node.address or member.name == node.name:
             return
         own = node.core.member(encode_name(node.name))
-        # One that was started earlier may have ended, and this node has its place.
+        # A member that was started earlier may have ended, and this node may have taken over its
+        # address.
         lives = isinstance(event, MemberRefuted) or own is None or member.incarnation >= own[6]
         text = (
-            f"{member.name} says that it is at {member.address}, the same address as this node: "
-            "set `advertise` in both to addresses that the others reach"
+            f"{member.name} advertises {member.address}, the same address as this node: set "
+            "`advertise` on both to addresses that the others can reach"
         )
         blame = partial(self._warn, member.name, member.address, text) if lives else _nobody
         if self._free and self._seed is not None:
@@ -134,7 +136,7 @@ class Whereabouts:
         self._twins.add(member.name)  # the first time, the other one may still move
 
     def _ask(self, other: Address, blame: Callable[[], None]) -> None:
-        """Asks a node where it sees this one; it may not know that question."""
+        """Asks a node at which address it sees this one; it may not support that question."""
         ip, core = packed(other), self._node.core
         asked = self._node.ask(lambda now: core.ask_source(ip, other.port, now))
         asked.add_done_callback(partial(self._seen, other, blame))
@@ -155,9 +157,10 @@ class Whereabouts:
             self._move(host, introduced=True)
         else:
             text = (
-                f"no member reaches this node at {here}, where it says that it is; its packets "
-                f"come from {host}: set `advertise` to an address that the others reach; if that "
-                f"is not of this machine, forward its port {here.port} to this node, UDP and TCP"
+                f"no member reaches this node at {here}, its advertised address; its packets come "
+                f"from {host}: set `advertise` to an address that the others can reach; if that "
+                f"address is not on this machine, forward its port {here.port} to this node, UDP "
+                "and TCP"
             )
             self._warn(node.name, here, text)
 
@@ -171,7 +174,7 @@ class Whereabouts:
         return addresses.is_loopback(self._bound.host) and not addresses.is_loopback(other.host)
 
     def _is_reached(self) -> bool:
-        """Whether a member has reached this node lately where it says that it is."""
+        """Whether a member has reached this node at its advertised address recently."""
         if self._local and not addresses.is_here(self._node.address.host):
             return False  # the machine does not have that address any more
         pinged = self._node.core.pinged
@@ -187,10 +190,10 @@ class Whereabouts:
         node.pump()
         now = time.monotonic()
         if not introduced:
-            text = "at %s, through which it speaks to its pool, and not at %s"
+            text = "advertises %s, the address through which it talks to its pool, instead of %s"
             node.reporter.write(logging.INFO, "moved", now, text, to, before)
             return
-        text = "nobody reaches this node at %s: from now on it says that it is at %s"
+        text = "no member reaches this node at %s: from now on it advertises %s"
         node.reporter.write(logging.WARNING, "moved", now, text, before, to)
         node.loop.call_later(self._patience_ns / 1e9, self._look_back, to)
         if self._seed is not None:  # gossip may not get there
@@ -198,13 +201,13 @@ class Whereabouts:
             node.ask(lambda now: core.join(ip, port, b"", now))
 
     def _look_back(self, moved_to: Address) -> None:
-        """Some time after a move: was it of any use?"""
+        """Checks, some time after a move, whether it helped."""
         node = self._node
         if node.closed or node.address != moved_to or node.core.pinged or self._local:
             return
         text = (
-            f"nobody reaches this node at {moved_to} either, from where its packets come: forward "
-            f"that port to this node, UDP and TCP, or set `advertise`"
+            f"no member reaches this node at {moved_to} either, where its packets come from: "
+            "forward that port to this node, UDP and TCP, or set `advertise`"
         )
         self._warn(node.name, moved_to, text)
 
@@ -226,4 +229,4 @@ class Whereabouts:
 
 
 def _nobody() -> None:
-    """There is nothing else to blame."""
+    """Does nothing: there is no other cause to report."""

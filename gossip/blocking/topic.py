@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Self
@@ -18,6 +19,11 @@ if TYPE_CHECKING:
     from gossip.blocking.node import Node
 
 
+async def _call_aside(on_gap: Callable[[], object]) -> None:
+    if inspect.isawaitable(result := await asyncio.to_thread(on_gap)):
+        await result
+
+
 @documented_by(topic.Topic)
 class Topic:
     """Messages to every member that listens: `node.topic(name)`. See `gossip.Topic`.
@@ -28,7 +34,7 @@ class Topic:
                 print(message.sender, message.data)
 
     Several threads may read it; each message goes to one of them. `on_gap` runs on a thread of its
-    own.
+    own. An async `on_gap` runs on the node's loop, so it must not wait for this node.
 
     Attributes:
         name: the name of the topic.
@@ -37,7 +43,7 @@ class Topic:
     def __init__(self, owner: Node, name: str, on_gap: Callable[[], object] | None) -> None:
         self.name = name
         self._owner = owner
-        aside = partial(asyncio.to_thread, on_gap) if callable(on_gap) else on_gap
+        aside = partial(_call_aside, on_gap) if callable(on_gap) else on_gap
         self._twin = owner._serf.topic(name, on_gap=aside)
         self._pipe: Pipe[TopicMessage] | None = None
 

@@ -176,6 +176,22 @@ def test_topics_work_without_asyncio(monkeypatch):
         assert [message.data for message in news] == [b"new"]
 
 
+@pytest.mark.parametrize("wrapped", [False, True], ids=["async def", "lambda"])
+def test_an_async_on_gap_is_awaited_without_asyncio(wrapped, monkeypatch):
+    gaps = queue.Queue()
+
+    async def reload():
+        await asyncio.sleep(0)
+        gaps.put("reloaded")
+
+    monkeypatch.setattr(bounds, "READER_BYTES", 0)
+    on_gap = (lambda: reload()) if wrapped else reload
+    with blocking_node("a", **ON) as a, a.topic("news", on_gap=on_gap) as news:
+        news.publish(b"old")
+        news.publish(b"new")
+        assert gaps.get(timeout=SECONDS_MAX) == "reloaded"
+
+
 async def test_a_member_that_was_not_told_who_has_topics_is_told(monkeypatch):
     """As after a join through a Go member, which passes no abilities on."""
     monkeypatch.setattr(bounds, "LOOK_SECONDS", 0.05)

@@ -22,7 +22,9 @@ from pathlib import Path
 import pytest
 
 PEERS = Path(__file__).parent / "peers"
-BINARIES = [PEERS / "bin" / name for name in ("memberlist-peer", "serf", "serf-debian")]
+BINARIES = [
+    PEERS / "bin" / name for name in ("memberlist-peer", "serf", "serf-debian", "libfaketime.so.1")
+]
 PROCESSES_AT_ONCE = 30
 
 
@@ -51,7 +53,7 @@ def _build_peers() -> str | None:
         present = all(binary.exists() for binary in BINARIES)
         return None if present else "Go and apt-get are needed for the real peers"
     environment = os.environ | {"PYTHON": sys.executable}
-    for script in ("build.sh", "debian.sh", "released.sh", "engine.sh"):
+    for script in ("build.sh", "debian.sh", "faketime.sh", "released.sh", "engine.sh"):
         made = subprocess.run(
             [PEERS / script], capture_output=True, text=True, check=False, env=environment
         )

@@ -185,7 +185,6 @@ async def test_udp_blocked() -> None:
 
 
 @pytest.mark.cell(3, seconds=10)
-@pytest.mark.skipif(not FAKETIME.exists(), reason="needs tests/interop/peers/clocks.sh")
 async def test_a_wrong_clock() -> None:
     ahead = "env", f"LD_PRELOAD={FAKETIME}", "FAKETIME=+7200", "FAKETIME_DONT_FAKE_MONOTONIC=1"
     async with lab() as the:

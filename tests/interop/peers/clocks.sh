@@ -1,22 +1,15 @@
 #!/bin/sh
 # Builds an engine whose wall clock a test can shift: into build/engine/shifted, with Go's own package
 # `time` changed. It adds the seconds in the file `engine-clock` of its folder, which is memory that it
-# shares. For Python there is Debian's libfaketime, which is only unpacked into bin/.
+# shares. For Python there is libfaketime.
 set -eu
 cd "$(dirname "$0")"
 root=$(cd ../../.. && pwd)
 made=$root/build/engine/shifted
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-chmod 755 "$work"
-mkdir -p bin "$made"
-
-if ! test -e bin/libfaketime.so.1; then
-    (cd "$work" && { apt-get -qq download libfaketime \
-        || { apt-get -qq update && apt-get -qq download libfaketime; }; })
-    dpkg -x "$work"/libfaketime_*.deb "$work"
-    cp "$work"/usr/lib/*/faketime/libfaketime.so.1 bin/
-fi
+mkdir -p "$made"
+sh faketime.sh
 
 source=$(go env GOROOT)/src/time
 sed 's/^\tsec, nsec, mono := runtimeNow()$/&\n\tsec += *shift/' "$source/time.go" > "$work/time.go"

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
-from pathlib import Path
+
+from tests.manual import block
 
 from ..io.nodes import own_loopback
 
-PAGE = (Path(__file__).resolve().parents[2] / "docs/catalogue.md").read_text()
-
 
 def test_the_program_runs() -> None:
-    program = re.findall(r"^```python\n(.*?)^```$", PAGE, re.M | re.S)[0]
+    program = block("docs/catalogue.md", "asyncio.run")
     address = own_loopback()
     environment = {**os.environ, "GOSSIP_BIND": address}
     command = [sys.executable, "-c", program]

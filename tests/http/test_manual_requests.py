@@ -9,8 +9,8 @@ from itertools import pairwise
 import pytest
 
 import gossip
+from tests.manual import read
 
-from ..io.test_pages import blocks
 from .client import ask, server
 
 AGENT = "http://127.0.0.1:8500/v1/"
@@ -19,7 +19,7 @@ AGENT = "http://127.0.0.1:8500/v1/"
 def requests(page: str) -> list[tuple[str, str, str]]:
     """Method, path and body of each, in the order of the page."""
     found = []
-    text = "".join(blocks(f"docs/{page}.md", "sh")).replace("\\\n", "")
+    text = "".join(each.text for each in read(f"docs/{page}.md")).replace("\\\n", "")
     for line in re.findall(rf"^curl .*{re.escape(AGENT)}.*", text, re.M):
         words = shlex.split(line, comments=True)
         after = dict(pairwise(words))

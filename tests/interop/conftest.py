@@ -53,7 +53,7 @@ def _build_peers() -> str | None:
         present = all(binary.exists() for binary in BINARIES)
         return None if present else "Go and apt-get are needed for the real peers"
     environment = os.environ | {"PYTHON": sys.executable}
-    for script in ("build.sh", "debian.sh", "faketime.sh", "released.sh", "engine.sh"):
+    for script in ("build.sh", "debian.sh", "faketime.sh", "released.sh", "engine.sh", "manual.sh"):
         made = subprocess.run(
             [PEERS / script], capture_output=True, text=True, check=False, env=environment
         )

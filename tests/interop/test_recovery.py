@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import re
 import shlex
 import shutil
 import tempfile
@@ -11,12 +10,11 @@ from pathlib import Path
 import pytest
 
 from tests.http.client import ask
-from tests.interop.engine.pool import ROOT
 from tests.interop.lab.addresses import Network
 from tests.interop.lab.agent import GOSSIP, Agent
+from tests.manual import blocks
 
-BLOCKS = re.findall(r"^```sh\n(.*?)^```$", (ROOT / "docs/recovery.md").read_text(), re.M | re.S)
-SAVE, RESTORE, TAKE_OVER, RECOVER = BLOCKS
+SAVE, RESTORE, TAKE_OVER, RECOVER = (each.text for each in blocks("sh", "docs/recovery.md"))
 
 
 class Typing(Agent):

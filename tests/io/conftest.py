@@ -31,6 +31,7 @@ RUNS_OF = {
     "test_memberlist": 4,
     "test_consul": 1,
     "test_environment": 1,
+    "test_fragments": 1,
     "test_guide": 1,
     "test_neighbour": 1,
 }

@@ -23,13 +23,13 @@ import pytest
 
 import gossip
 from gossip.blocking import Node, Subscription
+from tests.manual import block
 
 from .blocking_program import PATIENT
 from .nodes import own_loopback
 from .processes import need, running
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
-PAGE = (EXAMPLES.parent / "docs/web.md").read_text()
 PATIENCE = 120.0
 
 Joins = gossip.MemberJoined | gossip.MemberLeft | gossip.MemberFailed
@@ -159,8 +159,7 @@ def test_each_worker_under_gunicorn_is_a_member(
 
 
 def test_the_service_of_the_page_tells_each_worker_of_fastapi(pool: Pool, tmp_path: Path) -> None:
-    program, *_ = re.findall(r"^```python\n(.*?)^```$", PAGE, re.M | re.S)
-    (tmp_path / "service.py").write_text(program)
+    (tmp_path / "service.py").write_text(block("docs/web.md", "FastAPI("))
     with pool.program("-m", "uvicorn", "--port", "0", "--workers", "2", "service:app") as server:
         url = url_of(server)
         names = pool.joined(2)
@@ -173,7 +172,7 @@ def test_the_service_of_the_page_tells_each_worker_of_fastapi(pool: Pool, tmp_pa
 
 
 def test_the_program_of_the_page_hears_its_own_topic(pool: Pool) -> None:
-    program = re.findall(r"^```python\n(.*?)^```$", PAGE, re.M | re.S)[1]
+    program = block("docs/web.md", "room:7")
     with pool.program("-c", program) as child:
         assert child.communicate(timeout=PATIENCE)[0].splitlines()[-1] == "b'hello'"
         assert child.returncode == 0

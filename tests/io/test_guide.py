@@ -15,7 +15,6 @@ import subprocess
 import sys
 import urllib.request
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from types import FunctionType
 
@@ -23,40 +22,20 @@ import pytest
 
 import gossip
 from gossip._core import suspicion_k, suspicion_min_ns
+from tests.manual import ROOT, Block, block, blocks
 
 from .nodes import next_of, node, own_loopback, serf_node
 from .processes import running
 
-ROOT = Path(__file__).resolve().parents[2]
-PAGES = {
-    name: (ROOT / f"docs/{name}.md").read_text()
-    for name in ("guide", "failures", "keys", "blocking", "memberlist")
-}
+PROGRAMS = blocks(
+    "python",
+    "docs/guide.md",
+    "docs/failures.md",
+    "docs/keys.md",
+    "docs/blocking.md",
+    "docs/memberlist.md",
+)
 PATIENCE = 60.0
-
-
-@dataclass(frozen=True)
-class Snippet:
-    """A block of a page, and the line it begins at."""
-
-    page: str
-    language: str
-    line: int
-    text: str
-
-
-def snippets() -> Iterator[Snippet]:
-    for page, text in PAGES.items():
-        for found in re.finditer(r"^```(\w+)\n(.*?)^```$", text, re.M | re.S):
-            yield Snippet(page, found[1], text[: found.start()].count("\n") + 2, found[2])
-
-
-def of(language: str) -> list[pytest.ParameterSet]:
-    return [
-        pytest.param(each, id=f"{each.page} line {each.line}")
-        for each in snippets()
-        if each.language == language
-    ]
 
 
 @pytest.fixture
@@ -69,22 +48,26 @@ def shell(tmp_path: Path) -> dict[str, str]:
     return os.environ | {"PATH": f"{command.parent}:{os.environ['PATH']}"}
 
 
-@pytest.mark.parametrize("snippet", of("sh"))
+@pytest.mark.parametrize(
+    "text",
+    [block("docs/keys.md", "gossip keygen"), block("README.md", "gossip keygen")],
+    ids=["keys", "README"],
+)
 def test_a_shell_snippet_of_the_pages_runs(
-    snippet: Snippet, shell: dict[str, str], tmp_path: Path
+    text: str, shell: dict[str, str], tmp_path: Path
 ) -> None:
-    subprocess.run(["sh", "-e"], input=snippet.text, text=True, env=shell, cwd=tmp_path, check=True)
+    subprocess.run(["sh", "-e"], input=text, text=True, env=shell, cwd=tmp_path, check=True)
     assert list(tmp_path.glob("*.key"))
 
 
-@pytest.mark.parametrize("snippet", of("python"))
+@pytest.mark.parametrize("snippet", PROGRAMS, ids=str)
 async def test_a_snippet_of_the_pages_runs(
-    snippet: Snippet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    snippet: Block, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("GOSSIP_BIND", own_loopback())
     Path("gossip.key").write_text(gossip.encode_key(gossip.generate_key()))
-    made_by = node if snippet.page == "memberlist" else serf_node
+    made_by = node if snippet.page == "docs/memberlist.md" else serf_node
     async with made_by("web-1") as web, made_by("web-2", web) as other:
         await next_of(web.events(gossip.MemberJoined), gossip.MembersSnapshot)
         names = {"gossip": gossip, "asyncio": asyncio, "node": web, "other": other}
@@ -96,10 +79,10 @@ async def test_a_snippet_of_the_pages_runs(
                 await asyncio.to_thread(made.close)
 
 
-async def run(snippet: Snippet, names: dict[str, object]) -> None:
+async def run(snippet: Block, names: dict[str, object]) -> None:
     """As `python -m asyncio` would; its lines are numbered as in the guide."""
     text = "\n" * (snippet.line - 1) + snippet.text
-    code = compile(text, f"{snippet.page}.md", "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
+    code = compile(text, snippet.page, "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
     if "blocking" in snippet.text:
         await asyncio.to_thread(FunctionType(code, names))
         return
@@ -109,8 +92,8 @@ async def run(snippet: Snippet, names: dict[str, object]) -> None:
             await done
 
 
-@pytest.mark.parametrize("snippet", of("python"))
-def test_a_snippet_of_the_pages_can_be_pasted_into_an_interactive_python(snippet: Snippet) -> None:
+@pytest.mark.parametrize("snippet", PROGRAMS, ids=str)
+def test_a_snippet_of_the_pages_can_be_pasted_into_an_interactive_python(snippet: Block) -> None:
     compiled = codeop.CommandCompiler()
     compiled.compiler.flags |= ast.PyCF_ALLOW_TOP_LEVEL_AWAIT
     typed: list[str] = []
@@ -122,7 +105,8 @@ def test_a_snippet_of_the_pages_can_be_pasted_into_an_interactive_python(snippet
 
 
 def test_the_table_of_suspicions_holds_the_formulas() -> None:
-    rows = re.findall(r"^\| (\d+) \| ([\d.]+) s \| ([\d.]+) s \|$", PAGES["failures"], re.M)
+    page = (ROOT / "docs/failures.md").read_text()
+    rows = re.findall(r"^\| (\d+) \| ([\d.]+) s \| ([\d.]+) s \|$", page, re.M)
     assert len(rows) == 4
     lan = gossip.Config.lan()
     for members, low, high in rows:
@@ -134,10 +118,11 @@ def test_the_table_of_suspicions_holds_the_formulas() -> None:
 
 
 def test_the_guide_names_every_event_and_every_status() -> None:
+    page = (ROOT / "docs/guide.md").read_text()
     for name in (kind.__name__ for kind in gossip.Event.__args__):
-        assert re.search(rf"^\| {name} \|", PAGES["guide"], re.M), name
+        assert re.search(rf"^\| {name} \|", page, re.M), name
     for status in gossip.Status:
-        assert re.search(rf"^\| {status} \|", PAGES["guide"], re.M), status
+        assert re.search(rf"^\| {status} \|", page, re.M), status
 
 
 # The programs.

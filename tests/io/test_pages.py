@@ -22,16 +22,11 @@ from click.testing import CliRunner
 
 import gossip
 from gossip.cli.main import main
+from tests.manual import PAGES, Block, block, blocks, find, read
 
 from .nodes import own_loopback
 
-ROOT = Path(__file__).resolve().parents[2]
 PATIENCE = 60.0
-
-
-def blocks(page: str, language: str) -> list[str]:
-    text = (ROOT / page).read_text()
-    return re.findall(rf"^```{language}\n(.*?)^```$", text, re.M | re.S)
 
 
 class Running:
@@ -78,7 +73,7 @@ def running(text: str, folder: Path, name: str, *arguments: str) -> Iterator[Run
 
 
 def test_the_first_program_of_the_readme_makes_a_pool_that_its_others_join(tmp_path: Path) -> None:
-    program, everybody, *_ = blocks("README.md", "python")
+    program, everybody = block("README.md", "sys.argv"), block("README.md", "web-4")
     with running(program, tmp_path, "web-1", "web-1") as first:
         first.until("MembersSnapshot ['web-1']")
         with (
@@ -95,7 +90,7 @@ def test_the_first_program_of_the_readme_makes_a_pool_that_its_others_join(tmp_p
 
 @pytest.mark.parametrize("extra", ["with google-re2", "without"])
 def test_events_and_queries_of_the_readme_come_back(extra: str, tmp_path: Path) -> None:
-    program = blocks("README.md", "python")[1]
+    program = block("README.md", "web-4")
     if extra == "without":
         program = "import sys\nsys.modules['re2'] = None\n" + program
     with running(program, tmp_path, "node") as node:
@@ -108,13 +103,12 @@ def test_a_node_beyond_loopback_is_made_with_the_key_of_the_readme(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     Path("gossip.key").write_text(gossip.encode_key(gossip.generate_key()))
-    (text,) = [each for each in blocks("README.md", "python") if "key_file" in each]
-    made = eval(text, {"gossip": gossip})
+    made = eval(block("README.md", "key_file="), {"gossip": gossip})
     assert made.keyring.primary
 
 
 def test_the_session_of_the_readme_prints_what_it_shows() -> None:
-    (session,) = blocks("README.md", "pycon")
+    session = block("README.md", ">>> ")
     program = (
         "import doctest, sys\n"
         "test = doctest.DocTestParser().get_doctest(sys.argv[1], {}, 'README.md', None, 0)\n"
@@ -127,10 +121,14 @@ def test_the_session_of_the_readme_prints_what_it_shows() -> None:
     assert said == f"(0, {session.count('>>>')})\n"
 
 
-@pytest.mark.parametrize("page", ["state", "dns"])
-def test_a_program_with_await_at_the_top_runs(page: str) -> None:
+@pytest.mark.parametrize(
+    "text",
+    [block("docs/state.md", "node.state.find"), block("docs/dns.md", "dns.Server")],
+    ids=["state", "dns"],
+)
+def test_a_program_with_await_at_the_top_runs(text: str) -> None:
     address = own_loopback()
-    text = blocks(f"docs/{page}.md", "python")[0].replace("127.0.0.1", address)
+    text = text.replace("127.0.0.1", address)
     program = (
         f"import asyncio, gossip\nasync def main():\n{indent(text, '    ')}asyncio.run(main())"
     )
@@ -139,18 +137,16 @@ def test_a_program_with_await_at_the_top_runs(page: str) -> None:
 
 
 def test_the_readme_shows_the_same_answer_of_why_as_the_page_on_trouble() -> None:
-    shown = re.search(r"^\$ gossip why .*?^```", (ROOT / "README.md").read_text(), re.M | re.S)
-    assert shown is not None
-    assert shown[0] in (ROOT / "docs/trouble.md").read_text()
+    assert find("README.md", "$ gossip why").text == find("docs/trouble.md", "$ gossip why").text
 
 
 COMMANDS = sorted(
     {
         line.split("#")[0].strip().removesuffix("...").strip()
-        for page in ("README.md", *(f"docs/{each.name}" for each in ROOT.glob("docs/*.md")))
-        for block in blocks(page, "sh")
+        for each in read(*PAGES)
+        if each.language == "sh"
         for line in re.findall(
-            r"(?:^|&& |; |-- )(gossip [a-z][^>);&\n]*)", block.replace("\\\n", ""), re.M
+            r"(?:^|&& |; |-- )(gossip [a-z][^>);&\n]*)", each.text.replace("\\\n", ""), re.M
         )
     }
 )
@@ -163,16 +159,15 @@ def test_every_command_of_the_pages_has_the_options_it_is_given(line: str) -> No
     assert done.exit_code == 0, done.output
 
 
-@pytest.mark.parametrize("number", range(2))
+@pytest.mark.parametrize("page", blocks("python", "docs/hashicorp.md"), ids=str)
 def test_the_configurations_of_the_page_for_pools_of_go_hold(
-    number: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    page: Block, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     key = gossip.encode_key(gossip.generate_key())
     Path("gossip.key").write_text(key)
     Path("keyring.json").write_text(f'["{key}"]')
-    text = blocks("docs/hashicorp.md", "python")[number]
-    text = text.replace("/etc/serf/", "").replace("/var/lib/", "")
+    text = page.text.replace("/etc/serf/", "").replace("/var/lib/", "")
     names: dict[str, object] = {"gossip": gossip}
     if "asyncio.run" in text:  # its node would bind an address of another machine
         text = text.replace("10.0.0.7:7946", f"{own_loopback()}:0").replace('"10.0.0.5"', "")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import re
 import sqlite3
 import subprocess
 import sys
@@ -20,6 +19,7 @@ import pytest
 
 import gossip
 from gossip._io.drivers.state_file import Database
+from tests.manual import block
 
 from .nodes import SECONDS_MAX, serf_node
 from .processes import running
@@ -35,7 +35,7 @@ with gossip.blocking.Node("a", bind="127.0.0.1:0", state=True, state_path=sys.ar
     told.wait()
     print(dict(node.state.shared))
 """
-PAGE = Path(__file__).resolve().parents[2] / "docs/state.md"
+
 WRITER = """
 import itertools, sqlite3, sys
 import gossip.blocking
@@ -139,9 +139,8 @@ async def test_a_file_that_missed_days_is_put_aside_and_can_be_written_again_as_
             for node in a, b, c:
                 await until(lambda node=node: set(node.state.shared) == now)
             await until((tmp_path / "shared.db.old").exists)
-            (program,) = re.findall(r"^old = .*?(?=```)", PAGE.read_text(), re.M | re.S)
-            scope = {"node": a, "sqlite3": sqlite3}
-            exec(program, scope)
+            scope = {"node": a}
+            exec(block("docs/state.md", "shared.db.old"), scope)
             scope["old"].close()
             assert a.state.shared["k"] == b"1"
     assert caplog.text.count("ran on for more than two days without") == 1

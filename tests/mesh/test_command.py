@@ -20,10 +20,10 @@ import gossip
 from gossip.agent.config.sources import gather
 from gossip.cli import connect
 from gossip.cli.main import main
+from tests.manual import block
 
 from ..io.nodes import own_loopback
 from ..io.test_command_agent import PROGRAM, run
-from ..io.test_pages import blocks
 from .pool import agent, program, proxy, rule, said, url_of
 
 LOOPS = ["asyncio"]
@@ -180,5 +180,5 @@ def test_the_patch_gives_the_agents_the_token_of_the_sidecar() -> None:
 
 def test_the_program_of_the_manual_runs() -> None:
     environment = {**os.environ, "GOSSIP_BIND": own_loopback()}
-    arguments = sys.executable, "-W", "error", "-c", blocks("docs/connect.md", "python")[0]
+    arguments = sys.executable, "-W", "error", "-c", block("docs/connect.md", "asyncio.run")
     assert subprocess.check_output(arguments, env=environment, timeout=60) == b"b'hello web'\n"

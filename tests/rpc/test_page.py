@@ -13,12 +13,13 @@ from click.testing import CliRunner
 from gossip.cli.main import main
 from gossip.desk import bounds as of_questions
 from gossip.rpc import bounds
+from tests.manual import block
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs/rpc.md").read_text()
 
 
 def test_the_program_runs() -> None:
-    program = re.findall(r"^```python\n(.*?)^```$", PAGE, re.M | re.S)[0]
+    program = block("docs/rpc.md", "asyncio.run")
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert (done.stdout, done.returncode) == ("['web-1']\nb'v7'\nweb-1\n", 0), done.stderr
 

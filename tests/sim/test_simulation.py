@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -24,6 +23,7 @@ from gossip import (
 )
 from gossip.sim import NotSo, SimulatedNode, Simulation, scenario
 from gossip.sim.__main__ import main
+from tests.manual import Block, blocks
 
 Factory = Callable[..., Simulation]
 
@@ -207,13 +207,6 @@ def test_the_plug_in_prints_the_seed_of_a_test_that_fails(
     run.stdout.fnmatch_lines(["*seed 77; again with: pytest *--gossip-seed 77*"])
 
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "simulation.md"
-
-
-def blocks(language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```$", PAGE.read_text(), re.M | re.S)
-
-
 class ShardTable:
     """What the page's first example calls the user's code: the last living node owns all."""
 
@@ -247,17 +240,17 @@ class MyService:
                 event.respond(self._version)
 
 
-@pytest.mark.parametrize("program", blocks("python"))
-def test_the_examples_of_the_page_hold(program: str, gossip_cluster: Factory) -> None:
+@pytest.mark.parametrize("program", blocks("python", "docs/simulation.md"), ids=str)
+def test_the_examples_of_the_page_hold(program: Block, gossip_cluster: Factory) -> None:
     names: dict[str, Any] = {"gossip": gossip, "ShardTable": ShardTable, "MyService": MyService}
-    exec(program, names)
+    exec(program.text, names)
     (test,) = [value for name, value in names.items() if name.startswith("test_")]
     test(gossip_cluster)
 
 
-@pytest.mark.parametrize("text", blocks("toml"))
-def test_the_scenario_of_the_page_can_be_played(text: str) -> None:
-    assert "agreed" in scenario.run(scenario.load(text), 1)
+@pytest.mark.parametrize("file", blocks("toml", "docs/simulation.md"), ids=str)
+def test_the_scenario_of_the_page_can_be_played(file: Block) -> None:
+    assert "agreed" in scenario.run(scenario.load(file.text), 1)
 
 
 def test_the_scenario_in_the_head_of_its_module_can_be_played() -> None:

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import random
-import re
 import runpy
 from functools import partial
 from pathlib import Path
@@ -16,6 +15,7 @@ import gossip
 import gossip.sim
 from gossip.consensus import Group, LeadLost
 from tests.io import test_guide as guide
+from tests.manual import block, blocks
 from tests.virtual.programs import member, pool
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -26,7 +26,7 @@ def example(path):
     return runpy.run_path(str(ROOT / "examples" / path))
 
 
-@pytest.mark.parametrize("snippet", [s for s in guide.of("python") if s.id.startswith("guide")])
+@pytest.mark.parametrize("snippet", blocks("python", "docs/guide.md"), ids=str)
 @gossip.sim.test(seeds=1)
 async def test_a_program_of_the_guide(world, snippet):
     async with contextlib.AsyncExitStack() as stack:
@@ -38,8 +38,7 @@ async def test_a_program_of_the_guide(world, snippet):
 
 
 def test_the_test_of_the_manual(pytester):
-    page = (ROOT / "docs/testing.md").read_text()
-    pytester.makepyfile(test_pool=re.search(r"```python\n(.*?)```", page, re.S)[1])
+    pytester.makepyfile(test_pool=block("docs/testing.md", "@gossip.sim.test"))
     pytester.runpytest_subprocess("-p", "gossip.sim.plugin").assert_outcomes(passed=5)
 
 

@@ -1,0 +1,107 @@
+"""README.md, and the pages on services by HTTP and DNS, and on web services."""
+
+import json
+import re
+
+import pytest
+
+from tests.interop.manual.machine import lines_of, machines, without_pip
+from tests.manual import block
+
+API = "curl http://127.0.0.1:8500/v1"
+WEB = "python -m http.server 8080", "Serving HTTP"
+PAGE = "curl http://web.service.consul:8080/", "Directory listing"
+
+
+@pytest.mark.cell(1)
+async def test_the_commands_of_the_readme():
+    async with machines("10.0.0.7") as [here]:
+        assert re.search("^ok ", await here.type(without_pip(block("README.md", "demo"))), re.M)
+        await here.type(without_pip(block("README.md", "&& gossip agent")))
+        assert "<html" in await here.run("curl http://127.0.0.1:8500/ui")
+
+
+@pytest.mark.cell(2)
+async def test_services_by_http():
+    async with machines("10.0.0.7", "10.0.0.5") as (here, seed):
+        await here.type(block("docs/http.md", "pip install aiohttp"))
+        assert '"Port":80' in await here.type(block("docs/http.md", "check/pass"))
+        await here.type(block("docs/http.md", "orders-db"))
+        assert "orders.example.com" in await here.run(f"{API}/catalog/service/db")
+        await here.stop("gossip agent")
+
+        await seed.type("gossip agent --bind 10.0.0.5 --key-file gossip.key")
+        await here.install("/etc/gossip/db.hcl", block("docs/http.md", "service {"))
+        options = "--bind 10.0.0.7 --key-file gossip.key --config-dir /etc/gossip"
+        await here.type(block("docs/http.md", "--data-dir"), options)
+        await seed.until(f"{API}/health/service/db", '"primary".*"Port":5432')
+
+
+async def web_service_in_dns(here):
+    await here.type(block("docs/dns.md", "gossip agent"))
+    await here.start(*WEB)
+    text = block("docs/dns.md", "dig @")
+    shown = re.findall(r"# (?:.*: )?(.*)", text)
+    assert (await here.type(text)).splitlines() == shown
+
+
+@pytest.mark.cell(3)
+async def test_dnsmasq_bind_and_haproxy_find_a_service():
+    async with machines("10.0.0.7") as [here]:
+        await web_service_in_dns(here)
+
+        await here.install("/etc/dnsmasq.d/consul.conf", block("docs/dns.md", "server=/consul"))
+        await here.start("dnsmasq --no-daemon --no-resolv --conf-dir=/etc/dnsmasq.d", "started")
+        await here.until(*PAGE)
+        await here.stop("dnsmasq --no-daemon")
+
+        # BIND keeps its defaults, but looks for the root of the DNS on this machine.
+        here.write("roots", ". 60 NS root.\nroot. 60 A 127.0.0.2\n")
+        roots = 'zone "." { type hint; file "roots"; };\n'
+        here.write("named.conf", block("docs/dns.md", 'zone "consul"') + roots)
+        await here.start("named -g -n 1 -c named.conf", r" running\n")
+        await here.until(*PAGE)
+        await here.stop("named -g")
+
+        front = "defaults\n mode http\n timeout connect 1m\nfrontend in\n bind :80\n"
+        front += " default_backend web\n"
+        here.write("haproxy.cfg", front + block("docs/dns.md", "resolvers consul"))
+        await here.start("haproxy -db -f haproxy.cfg")
+        await here.until("curl http://127.0.0.1/", PAGE[1])
+
+
+@pytest.mark.cell(3)
+async def test_systemd_resolved_finds_a_service():
+    async with machines("10.0.0.7") as [here]:
+        await web_service_in_dns(here)
+        await here.run(
+            """
+            systemd-sysusers
+            mkdir -p /etc/systemd/network
+            systemd-tmpfiles --create --prefix /run/systemd/netif
+            echo "nameserver 127.0.0.53" > /etc/resolv.conf
+            """
+        )
+        text = block("docs/dns.md", "[NetDev]")
+        if await here.run("ip link add trial type dummy || true") == "":
+            await here.type(text)
+        else:  # This kernel has no dummy interfaces. A bridge with a live port does the same.
+            await here.type(text.replace("Kind=dummy", "Kind=bridge"))
+            await here.run("ip link add port type veth peer name end; ip link set end up")
+            await here.until("ip link set port master consul up")
+        await here.run("systemctl start systemd-resolved")
+        await here.until(*PAGE)
+
+
+@pytest.mark.cell(5, seconds=20)
+async def test_the_workers_of_uvicorn_join_another_machine():
+    async with machines("10.0.0.7", "10.0.0.5") as (here, other):
+        here.write("service.py", block("docs/web.md", "FastAPI("))
+        server, request = lines_of(without_pip(block("docs/web.md", "uvicorn --workers")))
+        settings = block("docs/web.md", "export GOSSIP_")
+        for machine in here, other:
+            await machine.run("cp -p gossip.key /etc/")
+        await other.start(f"{settings}gossip agent", "started ")
+        await here.start(settings + server, "(startup complete.*){4}")
+        said = await here.until(request, '("name".*){5}')
+        assert "web-2" in {each["name"] for each in json.loads(said.partition("\n")[2])}

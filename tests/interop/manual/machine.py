@@ -48,6 +48,7 @@ done
 mount -o remount,bind,ro /sys
 hostname "$2"
 sed -i "/^root:/s|:/root:|:$HOME:|" /etc/passwd
+mkdir -p /etc/systemd/system /etc/systemd/network
 rm -f /etc/resolv.conf
 echo "nameserver 127.0.0.1" > /etc/resolv.conf
 echo "127.0.0.1 localhost $2" > /etc/hosts

@@ -77,7 +77,6 @@ async def test_systemd_resolved_finds_a_service():
         await here.run(
             """
             systemd-sysusers
-            mkdir -p /etc/systemd/network
             systemd-tmpfiles --create --prefix /run/systemd/netif
             echo "nameserver 127.0.0.53" > /etc/resolv.conf
             """

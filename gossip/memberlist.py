@@ -609,8 +609,11 @@ class Memberlist:
         member, data = encode_name(checked_name(name)), checked_payload(payload)
         wait = self._config.tcp_timeout if timeout is None else min(timeout, HOUR)
         with value_errors():
-            answer = driver.question(member, data, wait)
+            answer = self._question(driver, member, data, wait)
         return await self._from_member(name, answer, timeout, f"the request to {name}")
+
+    def _question(self, driver: Driver, name: bytes, data: bytes, wait: float) -> Awaitable[bytes]:
+        return driver.question(name, data, wait)
 
     async def _from_member(
         self, name: str, answer: Awaitable[T], timeout: float | None, what: str

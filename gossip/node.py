@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Unpack
 
@@ -446,9 +446,10 @@ class Node(Memberlist):
         name: str = "",
         timeout: float | None = None,
     ) -> bytes:
-        """Asks one member that is a `gossip.Node` over TCP, and returns its answer.
+        """Asks one member that is a `gossip.Node`, and returns its answer.
 
-        The member gets a `MessageReceived`, and answers with its method `reply`.
+        The member gets a `MessageReceived`, at most once, and answers with its method `reply`.
+        A small question and a small, quick answer take one packet each. All else goes over TCP.
 
         Args:
             member: the member.
@@ -478,6 +479,9 @@ class Node(Memberlist):
             message = named(checked_text(name, "a request"), checked_payload(payload))
         answer = await super().request(member, message, timeout=timeout)
         return answer.removeprefix(MESSAGE)
+
+    def _question(self, driver: Driver, name: bytes, data: bytes, wait: float) -> Awaitable[bytes]:
+        return self._serf.asking.ask(name, data, wait)
 
     def broadcast(self, payload: bytes, *, name: str = "") -> None:
         """Sends a message to every other member that is a `gossip.Node`, which gets it once.

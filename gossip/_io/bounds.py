@@ -76,6 +76,36 @@ REPLY_GRANT_BYTES: Final = 256 << 10
 REPLIES_BYTES: Final = 128 << 20
 """Bytes of all replies that wait for their peers; a longer one that does not fit is cut off."""
 
+PACKET_PAYLOAD_BYTES: Final = 1100
+"""The largest question or answer in a packet: with its envelopes it gets through every network."""
+
+UNPROVEN_ANSWER_BYTES: Final = 128
+"""The largest answer in a packet to an asker that has not shown that it receives at its address."""
+
+REPEAT_SECONDS: Final = 0.05
+REPEAT_SECONDS_MAX: Final = 1.0
+"""After how long a question is repeated over TCP, and the longest pause between further tries while
+the member has no room for the stream."""
+
+MISSES_MAX: Final = 3
+TCP_ONLY_SECONDS: Final = 10.0
+"""After this many questions in a row that needed TCP, a member is asked over TCP for this long."""
+
+LINES_PER_MEMBER: Final = 64
+"""Questions by packet that wait for one member; further ones go over TCP."""
+
+ASKED_MEMBERS_MAX: Final = 4096
+"""Members for which an asker remembers its lines."""
+
+PACKET_QUESTIONS_MAX: Final = 64
+"""Questions of others that wait for an answer by packet; further ones are sent to TCP."""
+
+LINES_MAX: Final = 8192
+"""Lines of others whose last question and answer a node keeps."""
+
+KEPT_ANSWERS_BYTES: Final = 128 << 20
+"""Bytes of answers that are too large for a packet, and wait until their askers fetch them."""
+
 JOINS_AT_ONCE: Final = 8
 """Addresses called at the same time during one join."""
 

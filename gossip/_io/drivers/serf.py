@@ -21,6 +21,9 @@ from gossip._io import bounds
 from gossip._io.closing import close_all
 from gossip._io.drivers.internal import InternalQueries
 from gossip._io.drivers.layer import Host
+from gossip._io.drivers.questions import notes
+from gossip._io.drivers.questions.answering import Answering
+from gossip._io.drivers.questions.asking import Asking
 from gossip._io.drivers.recorder import Recorder
 from gossip._io.handles.queries import Queries, Query
 from gossip._serf import conflict, testimony
@@ -30,7 +33,7 @@ from gossip._serf.layer import Layer
 from gossip._serf.snapshot import Lost, Replayed
 from gossip._serf.wire import WireError
 from gossip._text import printable
-from gossip._translate import packed
+from gossip._translate import CoreEvent, MemberlistEvent, packed
 from gossip.errors import GossipError
 from gossip.events import (
     Event,
@@ -108,6 +111,7 @@ class SerfLayer(Layer[Query]):
 
                 self._file = StateFile(Path(self.config.state_path), self.records, host)
         self.answers = InternalQueries(host, self)
+        self.asking, self._answering = Asking(host), Answering(host)
         if self.config.snapshot_path is not None:
             self.recorder = Recorder(
                 Path(self.config.snapshot_path),
@@ -127,6 +131,7 @@ class SerfLayer(Layer[Query]):
 
     def started(self) -> None:
         """The core runs."""
+        self._answering.start()
         if self._file is not None:
             self._file.start()
         if self.recorder is not None:
@@ -137,6 +142,8 @@ class SerfLayer(Layer[Query]):
     async def close(self) -> None:
         """The core has ended."""
         await close_all(
+            self.asking.close,
+            self._answering.close,
             self.coalescer.close,
             *(() if self._running is None else (self._running.wake,)),
             self._asked.end_all,
@@ -159,9 +166,22 @@ class SerfLayer(Layer[Query]):
             self._file.silence()
 
     def abandon(self) -> None:
+        self.asking.close()
         for file in self.recorder, self._file:
             if file is not None:
                 file.abandon()
+
+    def take(self, told: CoreEvent) -> MemberlistEvent | None:
+        if told[0] != "message" or (note := notes.read(told[1])) is None:
+            return super().take(told)
+        _, _, ip, port, reliable, sender, stream = told
+        if note.kind == notes.Kind.QUESTION or (note.kind == notes.Kind.CANCEL and not reliable):
+            self._answering.hear(note, ip or b"", port, sender, stream)
+        elif note.kind in notes.REPLIES and not reliable:
+            self.asking.hear(note)
+        else:
+            return super().take(told)  # counts it, and closes its stream
+        return None
 
     def stats(self) -> dict[str, int]:
         failures = 0 if self.recorder is None else self.recorder.failures

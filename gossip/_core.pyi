@@ -354,6 +354,9 @@ class Swim:
     def send(self, name: bytes, payload: bytes, reliable: bool, now: int) -> int:
         """Sends a message to one member: over a stream if `reliable`, else in one datagram."""
 
+    def post(self, name: bytes, payload: bytes, now: int) -> None:
+        """Sends a message in one datagram, if it can. No event follows, which saves time."""
+
     def ask(self, name: bytes, payload: bytes, wait_ns: int, now: int) -> int:
         """Sends a question over a stream. The event "answered" brings the answer, and then "done"
         comes. Raises ValueError if the question is too long."""

@@ -210,7 +210,7 @@ class MessageReceived(EventBase):
     Attributes:
         payload: the message.
         source: the address it came from; None if the message was wrapped so that it is not known.
-        reliable: whether it came over TCP.
+        reliable: whether it came over TCP, or is a request, which is repeated if it is lost.
         member: the name of the sender; None if it is not known, as for TCP messages of Go members.
         name: which part of the program is asked, if the sender used `request(..., name=...)`.
     """

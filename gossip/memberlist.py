@@ -703,7 +703,7 @@ class Memberlist:
 
     def _running_here(self, timeout: float | None = None) -> Driver:
         """For coroutines. The timeout is checked before they do anything."""
-        driver = self._running()
+        driver = self._started()
         driver.check_loop()
         check_timeout(timeout)
         return driver

@@ -5,6 +5,7 @@
 
 import asyncio
 import base64
+import itertools
 import json
 import os
 import signal
@@ -262,6 +263,20 @@ async def test_new_nodes_find_a_silent_member_of_either_release_and_old_ones_not
         for node in pool.nodes.values():
             dropped = await node.call("dropped")
             assert not dropped.keys() & {"unknown_type", "decode"}, node.name
+
+
+@pytest.mark.cell(SIZE, seconds=20)
+async def test_requests_go_between_all_nodes_of_both_releases_and_old_ones_get_no_packet():
+    async with pool_of(SECOND, old={1, 2, 3}) as pool:
+        nodes = list(pool.nodes.values())
+        for asker, asked in itertools.permutations(nodes, 2):
+            for text in (asker.name, asker.name * 2000):
+                assert await asker.call("request", name=asked.name, payload=text) == text
+                await asked.saw("message", SPREAD, payload=text, reliable=True)
+        for node in nodes:
+            assert sum(event.kind == "message" for event in node.events) == 2 * (SIZE - 1)
+            assert await node.call("unknown") == 0
+        pool.no_old_node_complained()
 
 
 async def is_heard(sender, listeners):

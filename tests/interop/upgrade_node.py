@@ -64,7 +64,7 @@ async def carry_out(node, do, *, name="", payload="", reliable=False, tags=None)
             await node.set_tags(tags)
         case "send":
             await node.send(name, payload.encode(), reliable=reliable)
-        case "request":  # of today's release only
+        case "request":  # not of the first release
             return (await node.request(name, payload.encode())).decode()
         case "publish":  # the same
             return node.topic(name).publish(payload.encode())
@@ -72,6 +72,8 @@ async def carry_out(node, do, *, name="", payload="", reliable=False, tags=None)
             return await node.ping(name)
         case "members":
             return {member.name: str(member.status) for member in node.members()}
+        case "unknown":
+            return node.stats().serf["messages_unknown"]
         case "dropped":
             return {reason: count for reason, count in node.stats().dropped.items() if count}
         case "leave":

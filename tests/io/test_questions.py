@@ -8,11 +8,13 @@ import math
 import pickle
 import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
 
 import gossip
+from gossip._io import bounds
 
 from .nodes import blocking_node, next_of, node, serf_node
 
@@ -90,6 +92,61 @@ async def test_a_request_with_a_name_is_for_one_part_of_a_program() -> None:
             await b.request("a", b"x", name="é" * 128)
         with pytest.raises(gossip.UnknownMemberError):
             await b.request("c", b"x", name="cache")
+
+
+@pytest.mark.parametrize("payload", [b"x", bytes(5000)], ids=["packet", "stream"])
+async def test_a_node_with_replicated_state_takes_requests_with_a_name(payload: bytes) -> None:
+    async with serf_node("a", state=True) as a, serf_node("b", a) as b:
+        parts = a.events(gossip.MessageReceived, snapshot=False)
+        asked = asyncio.create_task(b.request("a", payload, name="cache", timeout=20))
+        (await parts.get(timeout=20)).reply(b"!")
+        assert await asked == b"!"
+
+
+async def test_a_small_request_needs_no_stream_and_a_large_answer_is_fetched(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(bounds, "REPEAT_SECONDS", 60)  # a busy machine repeats nothing
+    async with serf_node("a", key=bytes(32)) as a, serf_node("b", a, key=bytes(32)) as b:
+        events = a.events(gossip.MessageReceived, snapshot=False)
+        for answer in (b"", bytes(1000), bytes(100_000)):
+            request = asyncio.create_task(b.request("a", bytes(1000), timeout=20))
+            event = await events.get(timeout=20)
+            assert (event.source, event.member, event.reliable) == (b.address, "b", True)
+            with pytest.raises(gossip.ArgumentError, match="bytes"):
+                event.reply(bytes(21 << 20))
+            event.reply(answer)
+            assert await request == answer
+        request = asyncio.create_task(b.request("a", b"never answered"))
+        await events.get(timeout=20)
+        await b.close()
+        with pytest.raises(gossip.ClosedError):
+            await request
+
+
+@pytest.mark.parametrize("repeat", [0, 60])
+def test_without_async_many_threads_ask_and_each_is_handled_once(
+    repeat: float, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bounds, "REPEAT_SECONDS", repeat)  # 0: packet and stream race
+    monkeypatch.setattr(bounds, "TCP_ONLY_SECONDS", 0)
+    questions, handled = [b"%d " % n * (1 + n % 3 * 100) for n in range(60)], []
+    with blocking_node("a") as a, blocking_node("b", a) as b, ThreadPoolExecutor(5) as threads:
+        events = a.events(gossip.MessageReceived, snapshot=False)
+
+        def serve() -> None:
+            for event in events:
+                handled.append(event.payload)
+                event.reply(event.payload * 4)
+
+        server = threads.submit(serve)
+        try:
+            answers = list(threads.map(lambda each: b.request("a", each, timeout=20), questions))
+        finally:
+            events.close()
+        server.result()
+    assert answers == [each * 4 for each in questions]
+    assert sorted(handled) == sorted(questions)
 
 
 async def test_a_member_that_knows_no_names_is_not_asked_with_one() -> None:

@@ -79,6 +79,8 @@ async def within(timeout: float | None, future: Awaitable[T], what: str) -> T:
     protocol gives up.
     """
     try:
+        if timeout is None:
+            return await future
         check_timeout(timeout)
         async with at_most(timeout):
             return await future

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from gossip._core import decode_own, decode_packet, decode_serf
+from gossip._io.drivers.questions import notes
 
 
 def decoded(packet: bytes, keys: Sequence[bytes] = (), label: bytes = b"") -> dict[str, Any]:
@@ -27,3 +28,16 @@ def _add_meaning(message: dict[str, Any]) -> None:
             meaning = decode(payload)
             if "error" not in meaning:
                 message[reader] = meaning
+        if (note := notes.read(payload)) is not None and note.kind in set(notes.Kind):
+            message["gossip"] = _note_dict(note)
+
+
+def _note_dict(note: notes.Note) -> dict[str, Any]:
+    body = {
+        "Run": note.run,
+        "Line": {"$hex": note.line.hex()},
+        "Number": note.number,
+        "Micros": note.micros,
+        "Payload": {"$hex": note.payload.hex()},
+    }
+    return {"type": notes.MARK[0], "type_name": notes.Kind(note.kind).name.lower(), "body": body}

@@ -387,9 +387,15 @@ cdef class Swim:
         if reliable:
             request = ask_by_stream(self._at(now), target, data, 0)
         else:
-            request = ask_send(self._at(now), target, data)
+            request = ask_send(self._at(now), target, data, True)
         self._let_go()
         return request
+
+    def post(self, bytes name, bytes payload, int64_t now):
+        cdef slice_t target = view_of(name)
+        cdef slice_t data = view_of(payload)
+        ask_send(self._at(now), target, data, False)
+        self._let_go()
 
     def ask(self, bytes name, bytes payload, int64_t wait_ns, int64_t now):
         cdef slice_t target = view_of(name)

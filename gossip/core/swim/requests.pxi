@@ -149,9 +149,10 @@ cdef uint32_t ask_ping(swim_t* s, slice_t name) noexcept nogil:
     return request
 
 
-cdef uint32_t ask_send(swim_t* s, slice_t name, slice_t payload) noexcept nogil:
-    """A best-effort user message: one packet, no answer from the peer (protocol §4.8)."""
-    cdef uint32_t request = next_request(s)
+cdef uint32_t ask_send(swim_t* s, slice_t name, slice_t payload, bint told) noexcept nogil:
+    """A best-effort user message: one packet, no answer from the peer (protocol §4.8). told:
+    whether an event says if it was sent."""
+    cdef uint32_t request = next_request(s) if told else 0
     cdef member_t* row = request_member(s, name, request)
     cdef slot_t* slot
     cdef writer_t writer

@@ -92,7 +92,8 @@ cdef int take_stream_message(swim_t* s, session_t* session) noexcept nogil:
             return asked
     if header.wait == 0 and reader.user.len == 0:
         return TALK_OVER                     # memberlist delivers no empty ones
-    if is_layers(s, reader.user):
+    # A question with a name begins with the same byte as a record of replicated state.
+    if header.wait == 0 and is_layers(s, reader.user):
         return TALK_OVER
     if header.sender.len:
         sender = find_row(s, header.sender)

@@ -16,6 +16,7 @@ from gossip._io import bounds
 from gossip._io.drivers.layer import Host
 from gossip._io.drivers.questions.notes import Kind, Note, fits_packet
 from gossip._serf.layer import MESSAGE, NAMED, read_named
+from gossip.config import HOUR
 from gossip.errors import StateError
 from gossip.events import MessageReceived
 from gossip.members import Address, decode_name, encode_name
@@ -32,6 +33,7 @@ class _Question:
     stream: int  # on which the asker waits; 0: it waits for a packet
     proof: int  # for the address that the question came from
     proven: bool  # whether the question has shown it
+    heard: float
     ends: float
     open: bool = False  # whether the program may still answer
     kept: bytes | None = None  # what a repetition gets
@@ -43,7 +45,8 @@ class Answering:
     def __init__(self, host: Host) -> None:
         self._host = host
         self._run = 0
-        self._since = time.monotonic()  # the node has its port, so no former run gets packets
+        # Of the questions that came to this port since then, none is forgotten.
+        self._since = time.monotonic()
         self._secret = int.from_bytes(os.urandom(8))
         self._lines: OrderedDict[tuple[int, bytes], _Question] = OrderedDict()
         self._streamless: set[_Question] = set()  # open ones; the core limits those with a stream
@@ -66,12 +69,13 @@ class Answering:
                 self._end(last)
         elif last is None or last.number < note.number:
             proof = hash_name(self._secret, ip + port.to_bytes(2))
-            ends = time.monotonic() + note.micros / 1e6
+            proven, now = note.proof == proof, time.monotonic()
+            ends = now + min(note.micros / 1e6, HOUR)
             question = _Question(
-                note.run, note.line, note.number, asker, stream, proof, note.proof == proof, ends
+                note.run, note.line, note.number, asker, stream, proof, proven, now, ends
             )
             if last is None and note.run != self._run:
-                self._tell(question, self._unknown(question, time.monotonic() - self._since))
+                self._tell(question, self._unknown(question, now - self._since))
             else:
                 self._remember(question, last)
                 self._publish(question, note.payload, Address.from_bytes(ip, port))
@@ -96,9 +100,10 @@ class Answering:
             # from now on. Half of the lines go, to make that rare.
             for _ in range(bounds.LINES_MAX // 2):
                 _, oldest = self._lines.popitem(last=False)
+                self._since = oldest.heard
                 if not oldest.open:  # an open one may still be answered
                     self._end(oldest)
-            self._run, self._since = (self._run + 1) % 2**32, time.monotonic()
+            self._run = (self._run + 1) % 2**32
 
     def _publish(self, question: _Question, message: bytes, source: Address) -> None:
         found = read_named(message) if message.startswith(NAMED) else ("", message[1:])
@@ -162,7 +167,7 @@ class Answering:
             kind, data = Kind.FETCH, b""
         # Only these packets carry the proof: on a stream, whoever forged the address would get it.
         note = Note(kind, question.run, question.line, question.number, question.proof, 0, data)
-        core.send(question.asker, note.encoded(), False, now)
+        core.post(question.asker, note.encoded(), now)
         return True
 
     def _keep_large(self, question: _Question, seconds: float) -> None:
@@ -188,7 +193,7 @@ class Answering:
         if question.stream:
             self._write(question.stream, note.encoded())
         elif question.asker is not None:
-            self._host.core.send(question.asker, note.encoded(), False, time.monotonic_ns())
+            self._host.core.post(question.asker, note.encoded(), time.monotonic_ns())
             self._host.pump_soon()
 
     def _write(self, stream: int, data: bytes | None) -> None:

@@ -145,7 +145,7 @@ class Asking:
                 call.stream.cancel()
 
     def _send(self, name: bytes, note: Note) -> None:
-        self._host.core.send(name, note.encoded(), False, time.monotonic_ns())
+        self._host.core.post(name, note.encoded(), time.monotonic_ns())
         self._host.pump()
 
     def _repeat(self, call: _Call) -> None:
@@ -180,7 +180,7 @@ class Asking:
 
     def _check_unhandled(self, name: bytes, peer: _Peer, reply: Note, began: float) -> None:
         """The member does not know the question. Raises unless nobody can have handled it: that is
-        so if the run that it was meant for had ended, at this address, before it was sent."""
+        so if the member remembers every question that came to its address since this was sent."""
         peer.run = int.from_bytes(reply.payload[:4])
         age, asked = reply.micros / 1e6, time.monotonic() - began
         if age <= asked * CLOCK_DRIFT or self._address_of(name) != peer.address:

@@ -38,8 +38,8 @@ class Note(NamedTuple):
             time, so the receiver only has to remember the last one.
         number: rises with each question of the asker.
         proof: the receiver sends it to the asker's address, and later questions show it.
-        micros: in a question, how long the asker waits. In UNKNOWN, how long the receiver has had
-            its present run.
+        micros: in a question, how long the asker waits. In UNKNOWN, how far back the receiver
+            remembers every question.
         payload: the question or the answer. In UNKNOWN, the present run.
     """
 

@@ -109,6 +109,7 @@ async def test_a_small_request_needs_no_stream_and_a_large_answer_is_fetched(
     monkeypatch.setattr(bounds, "REPEAT_SECONDS", 60)  # a busy machine repeats nothing
     async with serf_node("a", key=bytes(32)) as a, serf_node("b", a, key=bytes(32)) as b:
         events = a.events(gossip.MessageReceived, snapshot=False)
+        await a.wait_for(2, timeout=20)
         for answer in (b"", bytes(1000), bytes(100_000)):
             request = asyncio.create_task(b.request("a", bytes(1000), timeout=20))
             event = await events.get(timeout=20)
@@ -133,6 +134,7 @@ def test_without_async_many_threads_ask_and_each_is_handled_once(
     questions, handled = [b"%d " % n * (1 + n % 3 * 100) for n in range(60)], []
     with blocking_node("a") as a, blocking_node("b", a) as b, ThreadPoolExecutor(5) as threads:
         events = a.events(gossip.MessageReceived, snapshot=False)
+        a.wait_for(2, timeout=20)
 
         def serve() -> None:
             for event in events:

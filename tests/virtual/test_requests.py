@@ -264,15 +264,16 @@ async def test_large_answers_that_nobody_fetches_are_bounded_and_expire(world, m
 
 
 @gossip.sim.test(seeds=1)
-async def test_only_a_request_that_was_not_handled_is_told_to_try_again(world):
+async def test_a_member_with_too_many_requests_fails_only_those_that_it_did_not_handle(world):
     handled = Counter()
     asked, *askers = await pool(world, 4, server, handled)
     keys = range(200)
     requests = [askers[n % 3].node.request(asked.name, question(n, 3)) for n in keys]
     answers = await asyncio.gather(*requests, return_exceptions=True)
     for key, answer in zip(map(str, keys), answers, strict=True):
-        assert answer == key.encode() if handled[key] else "try again" in str(answer), answer
-    assert list(handled.values()) == [1] * (bounds.PACKET_QUESTIONS_MAX + 64)
+        assert answer == key.encode() if handled[key] else isinstance(answer, gossip.RequestError)
+    assert list(handled.values()) == [1] * len(handled)
+    assert bounds.PACKET_QUESTIONS_MAX <= len(handled) <= bounds.PACKET_QUESTIONS_MAX + 64
 
 
 @gossip.sim.test(seeds=1)

@@ -19,6 +19,9 @@ from gossip.members import decode_name, encode_name
 CLOCK_DRIFT = 1.01
 """How much faster than ours the clock of a member may run."""
 
+NO_ROOM = ("try again", "connection reset by peer", "broken pipe", "knows no questions")
+"""How the errors end that a stream gets from a node with too many streams."""
+
 
 @dataclass(slots=True)
 class _Peer:
@@ -126,11 +129,11 @@ class Asking:
         self._number = number = self._number + 1
         micros = max(0, round((ends - time.monotonic()) * 1e6))
         question = Note(Kind.QUESTION, run, line, number, peer.proof, micros, message)
-        self._send(name, question)
         call = self._calls[line, number] = _Call(name, peer, question, ends, loop.create_future())
         call.timer = loop.call_later(bounds.REPEAT_SECONDS, self._repeat, call)
         peer.busy += 1
         try:
+            self._send(name, question)  # last, because its pump can already bring the reply
             return await call.reply
         except (asyncio.CancelledError, RequestError, TimeoutExpired):
             if not self._host.closed:
@@ -157,12 +160,11 @@ class Asking:
         call.stream.add_done_callback(partial(self._repeated, call))
 
     def _repeated(self, call: _Call, stream: asyncio.Future[bytes]) -> None:
-        if stream.cancelled() or call.reply.done():
+        if stream.cancelled() or call.reply.done() or self._host.closed:
             return
         error, now, peer = stream.exception(), time.monotonic(), call.peer
-        if isinstance(error, RequestError) and str(error).endswith("try again"):
-            # The member has no room for the stream, but may be handling the packet. So the program
-            # must not be told to try again.
+        if isinstance(error, RequestError) and self._lacked_room(call, error):
+            # The member may be handling the packet, so the program must not be told to try again.
             if now < call.ends:
                 call.stream, call.pause = None, min(2 * call.pause, bounds.REPEAT_SECONDS_MAX)
                 pause = min(call.pause, call.ends - now)
@@ -177,6 +179,11 @@ class Asking:
             peer.paused_until = now + bounds.TCP_ONLY_SECONDS
         data = stream.result()
         call.reply.set_result(read(data) or call.question._replace(kind=Kind.ANSWER, payload=data))
+
+    def _lacked_room(self, call: _Call, error: RequestError) -> bool:
+        """A Go member or an older release that has taken the member's place gives such errors,
+        too."""
+        return str(error).endswith(NO_ROOM) and self._peer(call.name) is not None
 
     def _check_unhandled(self, name: bytes, peer: _Peer, reply: Note, began: float) -> None:
         """The member does not know the question. Raises unless nobody can have handled it: that is

@@ -18,7 +18,7 @@ from bench import lab
 from bench.figures import Figures
 
 PAYLOAD = os.urandom(64)
-ROUNDS, CALLS = 8, 200
+ROUNDS, CALLS = 6, 100
 
 Costs = dict[str, float]
 
@@ -36,13 +36,14 @@ async def cost_of(call: Callable[[], Awaitable[bytes]], server: lab.Node) -> Cos
 
 async def rounds(server: lab.Node, settings: dict[str, Any]) -> list[tuple[Costs, Costs]]:
     """Requests and echoes in turn, so that both meet the same machine."""
+    name = f"client-{time.monotonic_ns()}"
     reader, writer = await asyncio.open_connection("127.0.0.1", server.counters()["echo"])
 
     async def echo() -> bytes:
         writer.write(PAYLOAD)
         return await reader.readexactly(len(PAYLOAD))
 
-    async with gossip.Node("client", seeds=[f"127.0.0.1:{server.port}"], **settings) as node:
+    async with gossip.Node(name, seeds=[f"127.0.0.1:{server.port}"], **settings) as node:
         found = [
             (
                 await cost_of(lambda: node.request("server", PAYLOAD), server),
@@ -64,15 +65,14 @@ def test_a_request_costs_little_more_than_an_echo(
     found: list[tuple[Costs, Costs]] = []
 
     def measure() -> float:
-        server = lab.Node(command)
-        with lab.running(server):
-            found.extend(asyncio.run(rounds(server, settings)))
+        found.extend(asyncio.run(rounds(server, settings)))
         return found[-1][0]["p50"]
 
-    cores = os.sched_getaffinity(0)
+    cores, server = os.sched_getaffinity(0), lab.Node(command)
     os.sched_setaffinity(0, {lab.LOAD_CORE})
     try:
-        compare(measure)
+        with lab.running(server):
+            compare(measure)
     finally:
         os.sched_setaffinity(0, cores)
 

@@ -119,7 +119,7 @@ class Answering:
             self._streamless.add(question)
         member = None if question.asker is None else decode_name(question.asker)
         answer = partial(self._reply, question)
-        self._host.publish(MessageReceived(found[1], source, True, member, answer, found[0]))
+        self._host.hub.publish(MessageReceived(found[1], source, True, member, answer, found[0]))
 
     def _has_room(self) -> bool:
         if len(self._streamless) >= bounds.PACKET_QUESTIONS_MAX:
@@ -141,23 +141,22 @@ class Answering:
         """Called by `MessageReceived.reply`; any thread may, if the node is a blocking one."""
         self._host.check()
         data = MESSAGE + checked_payload(payload)
-        with value_errors():
-            awaited = self._host.tell(lambda: self._answer(question, data))
-        if not awaited:
+        if not self._host.tell(lambda: self._answer(question, data)):
             raise StateError("it was answered already, or its sender has stopped waiting")
 
     def _answer(self, question: _Question, data: bytes) -> bool:
-        """Returns whether the asker still waits. Raises ValueError if the answer is too long."""
+        """Returns whether the asker still waits."""
         if not question.open or self._host.closed:
             return False
         core, now = self._host.core, time.monotonic_ns()
-        fits = fits_packet(core, data)
-        # Without a stream the core only checks the length.
-        written = (question.stream or not fits) and core.answer(question.stream, data, now)
+        fits, written = fits_packet(core, data), False
+        if question.stream or not fits:
+            with value_errors():  # without a stream the core only checks the length
+                written = core.answer(question.stream, data, now)
         self._end(question)
         left = question.ends - now / 1e9
         if question.stream or question.asker is None or left < 0:
-            return bool(written)
+            return written
         question.kept = data
         if not fits:
             self._keep_large(question, left)

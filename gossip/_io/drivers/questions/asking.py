@@ -46,7 +46,7 @@ class _Call:
     question: Note
     ends: float
     reply: asyncio.Future[Note]
-    timer: asyncio.TimerHandle = field(init=False)
+    timer: asyncio.TimerHandle | None = None
     stream: asyncio.Future[bytes] | None = None
     pause: float = bounds.REPEAT_SECONDS
 
@@ -130,10 +130,11 @@ class Asking:
         micros = max(0, round((ends - time.monotonic()) * 1e6))
         question = Note(Kind.QUESTION, run, line, number, peer.proof, micros, message)
         call = self._calls[line, number] = _Call(name, peer, question, ends, loop.create_future())
-        call.timer = loop.call_later(bounds.REPEAT_SECONDS, self._repeat, call)
         peer.busy += 1
         try:
-            self._send(name, question)  # last, because its pump can already bring the reply
+            self._send(name, question)  # its pump can already bring the reply
+            if call.stream is None:
+                call.timer = loop.call_later(bounds.REPEAT_SECONDS, self._repeat, call)
             return await call.reply
         except (asyncio.CancelledError, RequestError, TimeoutExpired):
             if not self._host.closed:
@@ -143,7 +144,8 @@ class Asking:
             del self._calls[line, number]
             peer.busy -= 1
             peer.idle.append((run, line))
-            call.timer.cancel()
+            if call.timer is not None:
+                call.timer.cancel()
             if call.stream is not None:
                 call.stream.cancel()
 
@@ -152,7 +154,8 @@ class Asking:
         self._host.pump()
 
     def _repeat(self, call: _Call) -> None:
-        call.timer.cancel()
+        if call.timer is not None:
+            call.timer.cancel()
         if call.reply.done() or self._host.closed:
             return
         left = call.ends - time.monotonic()

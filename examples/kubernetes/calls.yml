@@ -16,6 +16,7 @@ spec:
       initContainers:
         - name: connect
           image: gossip:latest
+          imagePullPolicy: IfNotPresent       # also for an image that was loaded into the nodes
           restartPolicy: Always       # a sidecar: it starts before the program, and ends after it
           # The pod has a network of its own, so each of its users may use the port.
           command: [gossip, connect, web, --upstream, "db:5432", --user, "*",
@@ -37,6 +38,7 @@ spec:
       containers:
         - name: web
           image: web:latest           # your program
+          imagePullPolicy: IfNotPresent
           env:
             - {name: PGHOST, value: 127.0.0.1}
       volumes:

@@ -12,7 +12,7 @@ import resource
 import socket
 import ssl
 from collections.abc import Callable
-from typing import Final
+from typing import Final, cast
 
 from gossip._io import bounds
 from gossip._io.listener import Listener
@@ -142,8 +142,23 @@ def not_bound(what: str, place: Address, error: OSError) -> BindError:
 def streams(accepted: Accepted) -> Callable[[], asyncio.BaseProtocol]:
     """Gives each client a reader and a writer."""
 
-    def made() -> asyncio.BaseProtocol:
-        loop = asyncio.get_running_loop()
-        return asyncio.StreamReaderProtocol(asyncio.StreamReader(loop=loop), accepted, loop=loop)
+    return lambda: _Streams(accepted)
 
-    return made
+
+class _Streams(asyncio.StreamReaderProtocol):
+    def __init__(self, accepted: Accepted) -> None:
+        self._accepted, self._reader = accepted, asyncio.StreamReader()
+        super().__init__(self._reader)
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        loop, writable = asyncio.get_running_loop(), cast("asyncio.WriteTransport", transport)
+        self._accepted(self._reader, _Writer(writable, self, self._reader, loop))
+
+
+class _Writer(asyncio.StreamWriter):
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        """Drops what is for a client that has gone, where uvloop would raise RuntimeError. `drain`
+        then raises the same error on every loop."""
+        if not self.is_closing():
+            super().write(data)

@@ -1,13 +1,20 @@
-"""Runs programs of the operator: health checks, and the event handlers of an agent."""
+"""Runs programs of the operator: health checks, and the event handlers of an agent.
+
+It does not let the event loop start them. uvloop would give them sockets instead of pipes, with
+which `echo >/dev/stderr` fails, and would pass on descriptors that this process has inherited.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import errno
 import io
 import math
 import os
 import signal
+import subprocess
 import tempfile
+import threading
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 
@@ -22,35 +29,51 @@ the background may keep the pipe open."""
 KILL_AFTER = 5.0
 """Seconds that a program has between SIGTERM and SIGKILL."""
 
+PIECE_BYTES = 1 << 16
 
-class Program(asyncio.SubprocessProtocol):
+
+class Program:
     """One that runs, and what it has written.
 
     Attributes:
         output: by the numbers of the pipes: 1, and 2 for errors.
     """
 
-    def __init__(self, kept: slice, most: float) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], kept: slice, most: float) -> None:
         self.output = {1: b"", 2: b""}
-        self._kept, self._left = kept, most
+        self._process, self._kept, self._left = process, kept, most
+        self._loop = asyncio.get_running_loop()
         self._over, self._exited, self._closed = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        threading.Thread(target=self._wait, name="gossip-program", daemon=True).start()
+        self._pipes = {fd: pipe for fd, pipe in ((1, process.stdout), (2, process.stderr)) if pipe}
+        for fd, pipe in self._pipes.items():
+            os.set_blocking(pipe.fileno(), False)
+            self._loop.add_reader(pipe.fileno(), self._read, fd)
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.SubprocessTransport)
-        self._transport = transport
+    def _wait(self) -> None:
+        self._process.wait()
+        with suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(self._exited.set)
+            self._loop.call_soon_threadsafe(self._over.set)
 
-    def pipe_data_received(self, fd: int, data: bytes) -> None:
+    def _read(self, fd: int) -> None:
+        try:
+            data = os.read(self._pipes[fd].fileno(), PIECE_BYTES)
+        except BlockingIOError:
+            return
+        if not data:
+            self._shut(fd)
         self._left -= len(data)
         self.output[fd] = (self.output[fd] + data)[self._kept]
         if self._left < 0:
             self._over.set()
 
-    def process_exited(self) -> None:
-        self._exited.set()
-        self._over.set()
-
-    def connection_lost(self, _: Exception | None) -> None:
-        self._closed.set()
+    def _shut(self, *fds: int) -> None:
+        for fd in fds:
+            with self._pipes.pop(fd) as pipe:
+                self._loop.remove_reader(pipe.fileno())
+        if not self._pipes:
+            self._closed.set()
 
     async def ended(self, timeout: float | None = None) -> int:
         """Waits for its end, and for its last words. Returns its exit code.
@@ -59,7 +82,7 @@ class Program(asyncio.SubprocessProtocol):
         """
         async with asyncio.timeout(timeout):
             await self._over.wait()
-        if (code := self._transport.get_returncode()) is None:
+        if (code := self._process.returncode) is None:
             raise OverflowError
         with suppress(TimeoutError):
             async with asyncio.timeout(LAST_WORDS):
@@ -68,9 +91,7 @@ class Program(asyncio.SubprocessProtocol):
 
     async def end(self) -> None:
         """Ends it, with all that it has started; nothing is read from it any more."""
-        for fd in self.output:
-            if (pipe := self._transport.get_pipe_transport(fd)) is not None:
-                pipe.close()
+        self._shut(*self._pipes)
         self._signal(signal.SIGTERM)
         with suppress(TimeoutError):
             async with asyncio.timeout(KILL_AFTER):
@@ -80,14 +101,14 @@ class Program(asyncio.SubprocessProtocol):
     def _signal(self, number: signal.Signals) -> None:
         """To its group: it was started as the leader of one."""
         with suppress(ProcessLookupError, PermissionError):
-            os.killpg(self._transport.get_pid(), number)
+            os.killpg(self._process.pid, number)
 
     async def close(self) -> None:
         """Leaves nothing of it but what it has left in the background itself."""
+        self._shut(*self._pipes)
         if not self._exited.is_set():
             self._signal(signal.SIGKILL)
             await self._exited.wait()
-        self._transport.close()
 
 
 @asynccontextmanager
@@ -95,7 +116,7 @@ async def running(
     args: Sequence[str],
     *,
     given: bytes = b"",
-    errors: int = asyncio.subprocess.PIPE,
+    errors: int = subprocess.PIPE,
     more: Mapping[str, str] | None = None,
     kept: slice,
     most: float = math.inf,
@@ -114,22 +135,25 @@ async def running(
     with _nameless_file() as file:  # who does not read it blocks nobody
         file.write(given)
         file.seek(0)
-        starting = asyncio.ensure_future(
-            asyncio.get_running_loop().subprocess_exec(
-                lambda: Program(kept, most),
-                *args,
-                stdin=file,
-                stderr=errors,
-                env=environment | dict(more or {}),
-                start_new_session=True,
-            )
+        process = subprocess.Popen(
+            args,
+            bufsize=0,
+            stdin=file,
+            stdout=subprocess.PIPE,
+            stderr=errors,
+            env=environment | dict(more or {}),
+            start_new_session=True,
         )
-        try:
-            _, program = await asyncio.shield(starting)
-            yield program
-        finally:
-            _, program = await starting  # who is cancelled meanwhile must know what to end
-            await program.close()
+    try:
+        program = Program(process, kept, most)
+    except RuntimeError as error:  # the system has no thread left
+        with process:
+            os.killpg(process.pid, signal.SIGKILL)
+        raise OSError(errno.EAGAIN, str(error)) from None
+    try:
+        yield program
+    finally:
+        await program.close()
 
 
 def _nameless_file() -> io.FileIO:

@@ -6,7 +6,6 @@ those that most agents need.
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 import json
 import logging
@@ -26,7 +25,7 @@ from gossip.agent.config.sources import gather
 from gossip.agent.living import Agent, Show
 from gossip.agent.settings import ALL, OF_SERVICES, Profile, tag_in
 from gossip.agent.words import option_of
-from gossip.cli import options
+from gossip.cli import loops, options
 from gossip.cli.init import stand_in
 from gossip.cli.signals import on_reader_gone, on_signal
 
@@ -267,7 +266,7 @@ def command(
 
     if os.getpid() == 1:
         stand_in()
-    asyncio.run(run(Agent(read, reloads=bool(config_file or config_dir))))
+    loops.run(run(Agent(read, reloads=bool(config_file or config_dir))))
 
 
 async def run(agent: Agent) -> None:

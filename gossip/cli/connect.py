@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from ipaddress import ip_address, ip_network
 from typing import Any
 
@@ -13,7 +12,7 @@ import click
 
 from gossip._tls.names import name_problem
 from gossip.agent.logs import log_to_stderr
-from gossip.cli import program
+from gossip.cli import loops, program
 from gossip.cli.output import NoAgent
 from gossip.cli.signals import on_signal
 from gossip.members import Address
@@ -141,8 +140,7 @@ def command(
     forbid_dumps()
     reuse_memory()
     try:
-        with asyncio.Runner(loop_factory=_fastest_loop()) as runner:
-            code = runner.run(_live(server, given["argv"], wait))
+        code = loops.run(_live(server, given["argv"], wait))
     except AgentError as error:
         if error.status:
             raise
@@ -180,14 +178,6 @@ def _plan(given: dict[str, Any]) -> Plan:
     fields = {name: given[name] for name in ("upstreams", "local", "listen", "proxy_protocol")}
     weight, users = given["weight"] or 1, Users(given["users"])
     return Plan(given["service"], weight=weight, users=users, **fields)
-
-
-def _fastest_loop() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    with suppress(ImportError):
-        import uvloop
-
-        return uvloop.new_event_loop
-    return None
 
 
 async def _live(server: Gateway | Proxy, argv: Sequence[str], wait: float) -> int:

@@ -56,4 +56,6 @@ def on_reader_gone(stop: Callable[[], object]) -> None:
         loop.remove_reader(output)
         stop()
 
+    is_blocking = os.get_blocking(output)
     loop.add_reader(output, gone)  # nothing is ever read from this end: it only hangs up
+    os.set_blocking(output, is_blocking)  # uvloop changes it, and a slow reader would lose lines

@@ -15,6 +15,7 @@ import h2.connection
 import h2.events
 import h2.exceptions
 import pytest
+import uvloop
 
 import gossip
 from gossip.catalog import GRPC, HTTP, TCP, TTL, Alias, Health, Script, checks
@@ -124,6 +125,13 @@ async def test_a_script_says_how_a_service_is_by_its_exit_code(monkeypatch) -> N
     assert (status, output) == (WELL, "x" * OUTPUT_BYTES)
     with pytest.raises(FileNotFoundError):
         await run_script(["/nowhere/check"])
+
+
+def test_on_uvloop_a_script_has_pipes_and_no_other_descriptors() -> None:
+    with open(os.devnull) as inherited:
+        os.set_inheritable(inherited.fileno(), True)
+        script = f"echo said >/dev/stderr && test ! -e /dev/fd/{inherited.fileno()}"
+        assert uvloop.run(run_script(["/bin/sh", "-c", script])) == (WELL, "said")
 
 
 async def test_a_script_that_takes_too_long_ends_with_all_that_it_started() -> None:

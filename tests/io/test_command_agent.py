@@ -117,6 +117,32 @@ def test_agents_join_are_seen_and_leave_at_a_signal_with_exit_code_0() -> None:
     asyncio.run(scenario())
 
 
+SAYS_ITS_LOOP = """
+import asyncio, os, sys
+from gossip.agent.living import Agent
+from gossip.cli.main import main
+
+if os.environ["LOOP"] != "uvloop":
+    sys.modules["uvloop"] = None
+live = Agent.live
+
+async def said(self, show):
+    loop = type(asyncio.get_running_loop()).__module__.partition(".")[0]
+    print(loop, os.get_blocking(1), file=sys.stderr)
+    await live(self, show)
+
+Agent.live = said
+main()
+"""
+
+
+@pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
+async def test_it_takes_uvloop_if_it_can_and_waits_for_the_reader_of_its_output(loop) -> None:
+    async with agent("--name", "a", begin=[sys.executable, "-c", SAYS_ITS_LOOP], LOOP=loop) as a:
+        a.signal(signal.SIGTERM)
+        assert await a.end() == (0, f"{loop} True\n")
+
+
 def test_a_hangup_that_nohup_has_ignored_stays_ignored() -> None:
     async def scenario() -> None:
         ignoring = ("sh", "-c", 'trap \'\' HUP; exec "$0" "$@"', *PROGRAM)

@@ -107,3 +107,17 @@ async def test_a_client_that_never_begins_tls_has_a_place_only_for_a_while(
             assert await asyncio.get_running_loop().sock_recv(first, 1) == b""
     await door.close()
     assert "1 clients are connected: further ones are closed" in caplog.text
+
+
+async def test_a_write_to_a_client_that_has_gone_fails_alike_on_every_loop() -> None:
+    taken: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
+    door = Door("the server", 1)
+    place = door.open(HERE, streams(lambda _, writer: taken.put_nowait(writer)))
+    with socket.create_connection(place):
+        writer = await taken.get()
+        writer.transport.abort()
+        await writer.wait_closed()
+    writer.write(b"late")
+    with pytest.raises(ConnectionError):
+        await writer.drain()
+    await door.close()

@@ -617,6 +617,10 @@ class Records:
     def changed(self, prefix: bytes, owner: bytes | None, index: int) -> int:
         """The index of the last such change after `index`; 0: there is none."""
 
+    @property
+    def forgotten(self) -> int:
+        """Removals up to this index may have left no trace."""
+
     def spread(self, now: int) -> int:
         """Done when all changes that this node made were sent. Raises RuntimeError while another
         call waits for that."""

@@ -30,11 +30,35 @@ T = TypeVar("T")
 ANSWERS_BYTES_MAX = 1 << 24
 """Of the records in all answers that a node keeps, where each counts as its value and 512 more."""
 
+PREFIXES_MAX = 1024
+"""Of which a node remembers the last change."""
+
 
 class Answers(Kept):
     """What was read of the records of a node, until one of them changes."""
 
-    _bytes = 0
+    def __init__(self, version: Callable[[], int]) -> None:
+        super().__init__(version)
+        self.index = version
+        """The index of the last change of any record; 0 if only the core can say."""
+        self._bytes = 0
+        self._changes: dict[tuple[bytes, bytes | None], tuple[int, int]] = {}
+
+    def last_change(self, reach: Reach, prefix: bytes, owner: bytes | None) -> int:
+        """Looks only at the records that have changed since the same was asked."""
+        now = self.index()
+        if not now:
+            return reach.look().changed(prefix, owner, 0)
+        seen, index = self._changes.get((prefix, owner), (0, 0))
+        if seen != now:
+            records = reach.look()
+            index = records.changed(prefix, owner, seen) or index
+            if 0 < seen < records.forgotten:  # a removal since then may have left no trace
+                index = records.changed(prefix, owner, 0)
+            if not seen and len(self._changes) >= PREFIXES_MAX:
+                self._changes.clear()
+            self._changes[prefix, owner] = now, index
+        return index
 
     def count(self, records: Collection[Record]) -> None:
         """Call it while an answer is made of these. If there is no room for it, it is not kept, and
@@ -265,12 +289,12 @@ class Writable(RecordsOf, MutableMapping[str, bytes]):
 
     def index_of(self, prefix: str) -> int:
         """The index of the last change of a record under this prefix; 0 if there never was one."""
-        return self._reach.look().changed(checked_prefix(prefix), self._followed, 0)
+        return self._reach.answers.last_change(self._reach, checked_prefix(prefix), self._followed)
 
     @property
     def index(self) -> int:
         """The index of the last change of any record at this node."""
-        return self._reach.look().index
+        return self._reach.answers.index() or self._reach.look().index
 
 
 class SharedRecords(Writable):

@@ -13,7 +13,7 @@ import gossip
 from gossip._plain import Plain
 from gossip.catalog.policy import POLICY, policy_of
 from gossip.catalog.rulebooks import INTENTION as INTENTION
-from gossip.catalog.rulebooks import SIGNED, LastChange, Records, Rulebook, unchecked
+from gossip.catalog.rulebooks import SIGNED, Records, Rulebook, unchecked
 
 ANY = "*"
 """In place of a name: every service."""
@@ -143,12 +143,12 @@ class _OfMember:
     ) -> None:
         self._node, self._http, self._token_file = node, http.rstrip("/"), token_file
         self._records = Records(node)
-        self._policy, self._list, self._index = LastChange(POLICY), LastChange(SIGNED), -1
+        self._index = -1
         self._listed: Mapping[str, bytes] | None = None
 
     def read(self) -> Mapping[str, bytes]:
         state = self._node.state
-        index = max(self._policy.among(state), self._list.among(state.shared))
+        index = max(state.index_of(POLICY), state.shared.index_of(SIGNED))
         if index != self._index:
             is_signed = policy_of(self._node).service_key
             self._listed = unchecked(state.shared.get(SIGNED, b"")) if is_signed else None

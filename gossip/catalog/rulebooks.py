@@ -28,32 +28,12 @@ Entries: TypeAlias = dict[str, tuple[int, str | None]]
 """The number of the last change of each key, and its value; None after it was removed."""
 
 
-class _Records(Protocol):
-    @property
-    def index(self) -> int: ...
-    def index_of(self, prefix: str) -> int: ...
-
-
 class Rulebook(Protocol):
     def read(self) -> Mapping[str, bytes]:
         """All values by their keys: the same object until something changes."""
 
     def write(self, changes: Mapping[str, bytes | None]) -> None:
         """None removes a key."""
-
-
-class LastChange:
-    """The index of the last change below a prefix. Finding it takes a look at every record, so that
-    is done only after one has changed."""
-
-    def __init__(self, prefix: str) -> None:
-        self._prefix, self._seen, self._index = prefix, -1, 0
-
-    def among(self, records: _Records) -> int:
-        seen = records.index
-        if seen != self._seen:
-            self._index, self._seen = records.index_of(self._prefix), seen
-        return self._index
 
 
 class Records:
@@ -63,7 +43,7 @@ class Records:
 
     def __init__(self, node: gossip.Node | gossip.blocking.Node) -> None:
         self._node = node
-        self._last, self._index = LastChange(INTENTION), -1
+        self._index = -1
         self._found: Mapping[str, bytes] = {}
 
     @property
@@ -74,7 +54,7 @@ class Records:
 
     def read(self) -> Mapping[str, bytes]:
         shared = self._node.state.shared
-        index = self._last.among(shared)
+        index = shared.index_of(INTENTION)
         if index != self._index:
             self._found = {each.key: each.value for each in shared.find(INTENTION)}
             self._index = index
@@ -111,7 +91,6 @@ class SignedList:
         self._purpose = f"rules {datacenter.lower()}"
         self._entries: Entries = {}
         self._found: Mapping[str, bytes] = {}
-        self._last = LastChange(SIGNED)
         self._seen: object = None
         self._published: Entries | None = {}
 
@@ -129,7 +108,7 @@ class SignedList:
 
     def read(self) -> Mapping[str, bytes]:
         shared = self._node.state.shared
-        state = self._last.among(shared), tuple(self._keys())
+        state = shared.index_of(SIGNED), tuple(self._keys())
         if state != self._seen:
             record = shared.get(SIGNED)
             self._seen, self._published = state, {} if record is None else self.learn(record)

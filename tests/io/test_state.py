@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, ClassVar, cast
 
@@ -215,3 +216,40 @@ async def test_nodes_that_share_records_still_hear_broadcasts() -> None:
         events = b.events(gossip.MessageReceived)
         a.broadcast(b"to all")
         assert (await next_of(events, gossip.MessageReceived)).payload == b"to all"
+
+
+async def test_the_index_of_a_prefix_is_that_of_a_look_at_all_records(monkeypatch) -> None:
+    monkeypatch.setattr(state, "PREFIXES_MAX", 6)
+    rng, prefixes = random.Random(1), ("", "a", "a/", "b/1")
+    async with serf_node("a", state=True) as a:
+        core = a.state._reach.look()
+        for _ in range(1000):
+            records, key = rng.choice((a.state, a.state.shared)), rng.choice(("a/1", "ab", "b/1"))
+            if rng.random() < 0.6:
+                records[key] = rng.randbytes(4)
+            else:
+                records.pop(key, None)
+            asked, prefix = rng.choice((a.state, a.state.shared)), rng.choice(prefixes)
+            assert asked.index_of(prefix) == core.changed(prefix.encode(), asked._followed, 0)
+        assert len(a.state._reach.answers._changes) <= 6
+
+
+def test_only_newer_records_are_looked_at_unless_a_removal_is_forgotten() -> None:
+    class Core:
+        index, forgotten = 5, 1
+        last = 3  # of the prefix
+
+        def look(self):
+            return self
+
+        def changed(self, prefix, owner, since):
+            asked.append(since)
+            return self.last if self.last > since else 0
+
+    core, asked = Core(), []
+    answers = state.Answers(lambda: core.index)
+    assert [answers.last_change(core, b"a", None) for _ in range(2)] == [3, 3]
+    core.index = 7
+    assert (answers.last_change(core, b"a", None), asked) == (3, [0, 5])
+    core.index, core.forgotten, core.last = 9, 8, 0
+    assert answers.last_change(core, b"a", None) == 0

@@ -274,6 +274,12 @@ cdef class Records:
         self.swim._let_go()
         return index
 
+    @property
+    def forgotten(self):
+        cdef uint64_t index = state_of(self.swim._hold()).records.forgotten
+        self.swim._let_go()
+        return index
+
     def version(self):
         """Takes no lock: who reads it must not wait."""
         cdef swim_t* s = self.swim.swim

@@ -15,7 +15,7 @@ from gossip._tls.rules import decisive
 from gossip._tls.signer import Signer
 from gossip.catalog import Intention, Intentions, Services
 from gossip.catalog.policy import POLICY, Policy, policy_of
-from gossip.catalog.rulebooks import CHANGED, INTENTION, SIGNED, LastChange, Records, SignedList
+from gossip.catalog.rulebooks import CHANGED, INTENTION, SIGNED, Records, SignedList
 from gossip.desk.calls.certificates import Certificates, Issuer
 from gossip.desk.calls.index import Index
 
@@ -72,7 +72,7 @@ class Calls:
         self.intentions = Intentions(node, book=self.book)
         self.rules_index = Index(self._state_of_rules)
         self.counts: Counter[Counted] = Counter()
-        self._policies, self._of_pool = LastChange(POLICY), (-1, True)
+        self._of_pool = -1, True
         self._told: set[str] = set()
 
     @property
@@ -83,7 +83,7 @@ class Calls:
     @property
     def allows(self) -> bool:
         """Whether a service may call another one where no rule fits: if all agents say so."""
-        index = self._policies.among(self._node.state)
+        index = self._node.state.index_of(POLICY)
         if index != self._of_pool[0]:
             self._of_pool = index, policy_of(self._node).allows
         return self.policy.allows and self._of_pool[1] and not self.book.unreadable

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
+from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 import gossip
@@ -29,12 +29,13 @@ def _registry(context: Context) -> CollectorRegistry:
 
 def metrics_of(context: Context) -> Callable[[], bytes] | None:
     """For a client of HTTP; None where `prometheus-client` is not installed."""
-    try:
-        from prometheus_client import generate_latest
 
-        return partial(generate_latest, _registry(context))
-    except ImportError:
-        return None
+    def latest() -> bytes:
+        from prometheus_client import generate_latest  # only now: most agents are never asked
+
+        return generate_latest(_registry(context))
+
+    return None if find_spec("prometheus_client") is None else latest
 
 
 class Metrics(Served[Server]):

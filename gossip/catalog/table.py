@@ -4,7 +4,7 @@ questions about them. No I/O, no clock."""
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, MutableMapping
+from collections.abc import Callable, Iterable, MutableMapping
 from dataclasses import replace
 from typing import Any, TypeAlias
 
@@ -94,6 +94,7 @@ class Catalog:
         self._checks_of: dict[tuple[str, str], dict[str, Check]] = defaultdict(dict)
         self._places: dict[Topic, set[tuple[str, str]]] = defaultdict(set)  # of each service
         self._found: dict[Topic, tuple[Instance, ...]] = {}
+        self._made: dict[tuple[str, str], Instance] = {}  # owner, id
 
     # Asking.
 
@@ -168,13 +169,16 @@ class Catalog:
 
     def _instance(self, owner: str, id: str) -> Instance | None:
         """None while its node, or a check that was registered with it, is not known here yet."""
+        if (made := self._made.get((owner, id))) is not None:
+            return made
         service, host = self._services[owner][id], self._hosts.get(owner)
         own = self._checks_of.get((owner, id), {})
         if host is None or not own.keys() >= set(service.check_ids):
             return None
         of_host = self._checks_of.get((owner, ""), {})
         checks = *of_host.values(), *(own[each] for each in sorted(own))
-        return Instance(service, host, (*host.own_checks, *checks))
+        made = self._made[owner, id] = Instance(service, host, (*host.own_checks, *checks))
+        return made
 
     # Learning.
 
@@ -256,13 +260,13 @@ class Catalog:
         self._services[owner][id] = service
         for topic in _topics(service):
             self._places[topic].add((owner, id))
-        self._touch(SERVICES, of_node(owner), *_topics(service))
+        self._touch(owner, [service], SERVICES)
 
     def _drop_service(self, owner: str, id: str) -> None:
         service = self._services.get(owner, {}).pop(id, None)
         if service is None:
             return
-        self._touch(SERVICES, of_node(owner), *_topics(service))
+        self._touch(owner, [service], SERVICES)
         for topic in _topics(service):
             self._places[topic].discard((owner, id))
             if not self._places[topic]:
@@ -300,8 +304,7 @@ class Catalog:
     def _touch_checked(self, owner: str, check: Check) -> None:
         services = self._services.get(owner, {})
         of = [services.get(check.service_id)] if check.service_id else services.values()
-        names = (topic for each in of if each is not None for topic in _topics(each))
-        self._touch(CHECKS, of_node(owner), *names)
+        self._touch(owner, filter(None, of), CHECKS)
 
     def _see(self, member: Member) -> None:
         if member.status is Status.LEFT:
@@ -323,15 +326,19 @@ class Catalog:
             self._end(of_node(name))
 
     def _touch_host(self, name: str) -> None:
-        names = (topic for each in self._services.get(name, {}).values() for topic in _topics(each))
-        self._touch(NODES, SERVICES, CHECKS, of_node(name), *names)
+        self._touch(name, self._services.get(name, {}).values(), NODES, SERVICES, CHECKS)
 
-    def _touch(self, *topics: Topic) -> None:
+    def _touch(self, owner: str, services: Iterable[Service], *more: Topic) -> None:
+        """Something has changed on a node: for these of its services, and for more topics."""
+        topics = {ANYTHING, of_node(owner), *more}
+        for service in services:
+            topics.update(_topics(service))
+            self._made.pop((owner, service.id), None)
         self.index += 1
-        for topic in (ANYTHING, *topics):
+        for topic in topics:
             self._indexes[topic] = self.index
             self._found.pop(topic, None)
-        self.touched.update((ANYTHING, *topics))
+        self.touched.update(topics)
 
     def _end(self, topic: Topic) -> None:
         self._gone = self._indexes.pop(topic, self.index)

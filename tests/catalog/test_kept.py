@@ -25,6 +25,7 @@ QUESTIONS = list(product((*NAMES, "WEB", "nobody"), (None, *TAGS), (False, True)
 def anew(services: Services, name: str, tag: str | None, passing: bool) -> list[Instance]:
     catalog = services.look()
     catalog._found.clear()
+    catalog._made.clear()
     return catalog.find(name, tag=tag, passing=passing)
 
 

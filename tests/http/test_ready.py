@@ -9,7 +9,8 @@ import pytest
 
 import gossip
 from gossip.servers.http import catalogue, connections, ready
-from gossip.servers.http.ready import Answer, Boundary, ReadyAnswers
+from gossip.servers.http.heads import Boundary
+from gossip.servers.http.ready import Answer, ReadyAnswers
 
 from ..catalog.nodes import SECONDS_MAX
 from .client import ask, server

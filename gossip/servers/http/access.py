@@ -11,9 +11,13 @@ from aiohttp import web
 
 from gossip._guard import objection
 from gossip._tls.users import is_own, owner_of
+from gossip.servers.http.heads import Head
 from gossip.servers.http.page import is_file
 from gossip.servers.http.reading import Refusal
 from gossip.servers.http.tokens import READING, SECRET, Tokens, given
+
+Incoming: TypeAlias = web.BaseRequest | Head
+"""A request, whoever has read it."""
 
 Scope: TypeAlias = frozenset[str] | None
 """The services, in lower case, that a client may be and change. None: all."""
@@ -44,7 +48,7 @@ def is_common(method: str, path: str) -> bool:
 
 
 def admitted(
-    request: web.BaseRequest, path: str, tokens: Tokens, users: Mapping[str, int] | None
+    request: Incoming, path: str, tokens: Tokens, users: Mapping[str, int] | None
 ) -> Scope:
     """The scope of a client that may pass. Raises Refusal.
 
@@ -69,7 +73,7 @@ def admitted(
     return own
 
 
-def _of_user(request: web.BaseRequest, path: str, users: Mapping[str, int]) -> Scope:
+def _of_user(request: Incoming, path: str, users: Mapping[str, int]) -> Scope:
     if is_common(request.method, path):
         return NOBODY
     user = _user(request)
@@ -84,7 +88,7 @@ def _services_of(user: int | None, users: Mapping[str, int]) -> frozenset[str]:
     return frozenset(name for name, each in users.items() if each == user)
 
 
-def _user(request: web.BaseRequest) -> int | None:
+def _user(request: Incoming) -> int | None:
     """None for the agent itself: a service can redirect an HTTP check to any path here."""
     if request.transport is None:
         return None

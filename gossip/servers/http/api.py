@@ -13,11 +13,12 @@ from aiohttp import web
 
 import gossip
 from gossip.servers.http import external, snapshot
-from gossip.servers.http.access import Scope, admitted
+from gossip.servers.http.access import Incoming, Scope, admitted
+from gossip.servers.http.heads import Head
 from gossip.servers.http.page import Page
 from gossip.servers.http.reading import Refusal, flag, waiting
 from gossip.servers.http.ready import Answer
-from gossip.servers.http.requests import Pool, Reply, Request, Waited, reply_of
+from gossip.servers.http.requests import Pool, Reply, Request, Served, Waited, reply_of
 from gossip.servers.http.routes import ROUTES, WITH_GROUP, route, status_of
 from gossip.servers.http.tokens import LEAF, Tokens
 from gossip.servers.http.wan.elsewhere import ANSWERING, NO_PATH, SHARED, Question
@@ -34,6 +35,9 @@ CHANGING = frozenset({"index", "near"})
 
 PART_SECONDS = 10.0
 """How long a client may take between two parts of what it sends."""
+
+SLOW = frozenset({"index", "pretty"})
+"""Parameters with which no request is answered at once."""
 
 DIVIDING = frozenset({"ns", "partition", "peer"})
 """Parameters that ask for a part of Consul's catalogue, or another one. All else would be wrong."""
@@ -58,8 +62,8 @@ class API:
                 wait.reschedule(0.0)
 
     async def answer(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Every request comes here, and meets the guard first."""
-        path = unquote(request.rel_url.raw_path, errors="surrogateescape")
+        """Every request that is not answered at once comes here, and meets the guard first."""
+        path = path_of(request)
         tokens = self.tokens
         try:
             scope = self.admitted(request, path)
@@ -68,11 +72,41 @@ class API:
                 return await self.answer(request)
         except Refusal as refusal:
             return _text(refusal.status, str(refusal))
-        if isinstance(answer, Answer) and (stands := answer.stands) is not None:
-            # A token that is no longer valid gets nothing that was made for it before. And what
-            # was for one user must not be kept for the next who sends the same.
-            answer.stands = None if scope else lambda: self.tokens is tokens and stands()
+        if isinstance(answer, Answer):
+            self._restrict(answer, tokens, scope)
         return answer
+
+    def at_once(self, request: Head) -> Answer | None:
+        """What `answer` returns for a simple GET, by the same steps, if none of them has to wait.
+
+        Else None. Also if the request is refused or fails: then `answer` says why.
+        """
+        path, query = path_of(request), request.query
+        if not path.startswith("/v1/") or query.keys() & SLOW or self._is_other(query.get("dc")):
+            return None
+        try:
+            served, rest = self._route(request, path)
+            if not isinstance(served, Waited) or not served.steady:
+                return None
+            scope = self.admitted(request, path)
+            asked = _asked(request, rest, b"", scope)
+            self._pool.desk.check_joined()
+            waiting(query)
+            state = self._state(served, asked)
+            reply = served.at_once(self._pool, asked)
+        except Exception:
+            return None
+        if reply is None:
+            return None
+        answer = self._present(served, asked, state, reply)
+        self._restrict(answer, self.tokens, scope)
+        return answer
+
+    def _restrict(self, answer: Answer, tokens: Tokens, scope: Scope) -> None:
+        """A token that is no longer valid gets nothing that was made for it before. And what was
+        for one user must not be kept for the next who sends the same."""
+        if (stands := answer.stands) is not None:
+            answer.stands = None if scope else lambda: self.tokens is tokens and stands()
 
     async def answered(
         self, request: web.BaseRequest, path: str, scope: Scope
@@ -93,7 +127,7 @@ class API:
         except gossip.GossipError as error:
             return _text(status_of(error), str(error))
 
-    def admitted(self, request: web.BaseRequest, path: str) -> Scope:
+    def admitted(self, request: Incoming, path: str) -> Scope:
         """The scope of a client that may pass. Raises Refusal."""
         return admitted(request, path, self.tokens, self._pool.calls.users)
 
@@ -108,20 +142,10 @@ class API:
         datacenter = query.get("dc")
         if below in external.ROUTES and request.method == "PUT":
             datacenter = external.datacenter_in(sent) or datacenter
-        if datacenter and datacenter != self._pool.datacenter:
+        if datacenter and self._is_other(datacenter):
             return await self._asked_elsewhere(datacenter, request, path, sent)
-        routes = ROUTES if self._pool.group is None else WITH_GROUP
-        served, rest = route(request.method, below, routes)
-        if flag(query, "consistent") and self._pool.group is None:
-            text = "consistent needs a majority that agrees: leave it out, or see docs/consensus.md"
-            raise Refusal(501, text)
-        for name in DIVIDING & query.keys():
-            if query[name] not in ("", "default"):
-                raise Refusal(400, f"the pool is not divided into parts: leave out {name}")
-        tags = frozenset(map(str.lower, query.getall("tag", ())))
-        meta = frozenset(map(_pair, query.getall("node-meta", ())))
-        accept = request.headers.get("Accept", "")
-        asked = Request(rest, query, tags, meta, sent, accept, scope)
+        served, rest = self._route(request, path)
+        asked = _asked(request, rest, sent, scope)
         if not isinstance(served, Waited):
             found = await served(self._pool, asked)
             group = self._pool.group
@@ -129,19 +153,38 @@ class API:
             return _response(Reply(200) if found is None else reply_of(found), known=known)
         self._pool.desk.check_joined()
         await self._wait(served, asked, *waiting(query))
-        return await self._present(served, asked)
-
-    async def _present(self, served: Waited, asked: Request) -> Answer:
-        """The answer as it is now, and whether it stands later."""
         state = self._state(served, asked)  # first: what changes now is told by the next
+        return self._present(served, asked, state, await self._read(served, asked, state[0]))
+
+    def _is_other(self, datacenter: str | None) -> bool:
+        return bool(datacenter) and datacenter != self._pool.datacenter
+
+    def _route(self, request: Incoming, path: str) -> tuple[Served, str]:
+        """The route of a request, and the rest of its path. Raises Refusal."""
+        query, has_group = request.query, self._pool.group is not None
+        found = route(
+            request.method, path.removeprefix("/v1/"), WITH_GROUP if has_group else ROUTES
+        )
+        if flag(query, "consistent") and not has_group:
+            text = "consistent needs a majority that agrees: leave it out, or see docs/consensus.md"
+            raise Refusal(501, text)
+        for name in DIVIDING & query.keys():
+            if query[name] not in ("", "default"):
+                raise Refusal(400, f"the pool is not divided into parts: leave out {name}")
+        return found
+
+    def _present(
+        self, served: Waited, asked: Request, state: tuple[int, bool], reply: Reply
+    ) -> Answer:
+        """The answer that was read in this state, and whether it stands later."""
         index, isolated = state
 
         def stands() -> bool:
-            with suppress(gossip.StateError):  # the node was closed
+            try:
                 return self._state(served, asked) == state
-            return False
+            except gossip.StateError:  # the node was closed
+                return False
 
-        reply = await self._read(served, asked, index)
         answer = _response(reply, index, known=not isolated)
         if isinstance(reply.body, bytes) and served.steady and not asked.query.keys() & CHANGING:
             answer.stands = stands
@@ -200,6 +243,17 @@ class API:
                     await served.changed(self._pool, asked, index)
         finally:
             self._waits.discard(wait)
+
+
+def path_of(request: Incoming) -> str:
+    return unquote(request.rel_url.raw_path, errors="surrogateescape")
+
+
+def _asked(request: Incoming, rest: str, sent: bytes, scope: Scope) -> Request:
+    query = request.query
+    tags = frozenset(map(str.lower, query.getall("tag", ())))
+    meta = frozenset(map(_pair, query.getall("node-meta", ())))
+    return Request(rest, query, tags, meta, sent, request.headers.get("Accept", ""), scope)
 
 
 async def _received(request: web.BaseRequest, most: int) -> bytes:

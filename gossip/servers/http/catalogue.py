@@ -21,8 +21,10 @@ from gossip.catalog import (
 )
 from gossip.catalog.records import unless_alone
 from gossip.servers.http import shapes
+from gossip.servers.http.encodings import Shape
+from gossip.servers.http.filters import Kind
 from gossip.servers.http.reading import Refusal, flag
-from gossip.servers.http.requests import Pool, Request, Routes, Waited
+from gossip.servers.http.requests import Pool, Reply, Request, Routes, Waited, reply_of
 
 T = TypeVar("T")
 Read: TypeAlias = Callable[[Pool, Catalog, Request], Any]
@@ -43,7 +45,10 @@ class Watched(Waited):
         await pool.services.changed(self.topic(request.rest), since)
 
     async def read(self, pool: Pool, request: Request) -> Any:
-        return self.answer(pool, pool.services.look(), request)
+        return self.at_once(pool, request)
+
+    def at_once(self, pool: Pool, request: Request) -> Reply:
+        return reply_of(self.answer(pool, pool.services.look(), request))
 
 
 def _nodes(pool: Pool, catalog: Catalog, request: Request) -> Any:
@@ -85,15 +90,22 @@ def _services(pool: Pool, catalog: Catalog, request: Request) -> Any:
 def _service(pool: Pool, catalog: Catalog, request: Request) -> Any:
     index = catalog.index_of(of_service(request.rest))
     found = _instances(pool, catalog, request)
-    rows = (shapes.row(each, pool.datacenter, index) for each in found)
-    return request.chosen(rows, shapes.ROW)
+    return _listed(pool, request, found, index, shapes.row, shapes.ROW)
 
 
 def _health_of_service(pool: Pool, catalog: Catalog, request: Request) -> Any:
     index = catalog.index_of(of_service(request.rest))
     found = _instances(pool, catalog, request, passing=flag(request.query, "passing"))
-    entries = (shapes.entry(each, pool.datacenter, index) for each in found)
-    return request.chosen(entries, shapes.ENTRY)
+    return _listed(pool, request, found, index, shapes.entry, shapes.ENTRY)
+
+
+def _listed(
+    pool: Pool, request: Request, found: list[Instance], index: int, shape: Shape, fields: Kind
+) -> Any:
+    """A filter needs the objects; without one, the JSON that is kept will do."""
+    if request.query.get("filter"):
+        return request.chosen((shape(each, pool.datacenter, index) for each in found), fields)
+    return Reply(200, pool.encodings.listed(found, shape, pool.datacenter, index), is_json=True)
 
 
 def _instances(
@@ -105,7 +117,7 @@ def _instances(
 def _takers(pool: Pool, catalog: Catalog, request: Request) -> Any:
     index = catalog.index_of(of_takers(request.rest))
     found = _wanted(pool, request, catalog.takers(request.rest))
-    return request.chosen((shapes.row(each, pool.datacenter, index) for each in found), shapes.ROW)
+    return _listed(pool, request, found, index, shapes.row, shapes.ROW)
 
 
 def _health_of_takers(pool: Pool, catalog: Catalog, request: Request) -> Any:

@@ -46,22 +46,29 @@ class KV(OfShared):
             seen = await pool.shared.changed(KEY + _place(pool, request), since=seen)
 
     async def read(self, pool: Pool, request: Request) -> Any:
-        check_place(pool)
-        if not (request.rest or _is_tree(request)):
-            raise Refusal(400, "Missing key name")
-        key = KEY + request.rest
-        if _is_tree(request):
-            found = await find_all(pool, key)
-        else:
-            record = pool.shared.record(key)
-            found = [] if record is None else [record]
+        if (reply := self.at_once(pool, request)) is not None:
+            return reply
+        found = await find_all(pool, KEY + request.rest)
         if flag(request.query, "keys"):
             return listed([record.key.removeprefix(KEY) for record in found], request)
-        if found and flag(request.query, "raw") and not _is_tree(request):
-            return Reply(200, decoded(found[0].value)[0])
+        if found:
+            flag(request.query, "raw")  # means nothing here, but must be a flag
         if len(found) > 1 and sum(len(record.value) for record in found) > PART_BYTES:
             return Reply(200, _parts(pool, [record.key for record in found]), is_json=True)
         return [_shown(record) for record in found] or Reply(404)
+
+    def at_once(self, pool: Pool, request: Request) -> Reply | None:
+        check_place(pool)
+        if _is_tree(request):
+            return None
+        if not request.rest:
+            raise Refusal(400, "Missing key name")
+        record = pool.shared.record(KEY + request.rest)
+        if record is None:
+            return Reply(404)
+        if flag(request.query, "raw"):
+            return Reply(200, decoded(record.value)[0])
+        return reply_of([_shown(record)])
 
 
 async def find_all(pool: Pool, prefix: str) -> list[gossip.Record]:

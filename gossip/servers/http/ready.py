@@ -3,7 +3,6 @@ has changed. Programs poll, so most requests are such."""
 
 from __future__ import annotations
 
-import re
 import time
 from collections import OrderedDict
 from collections.abc import Callable
@@ -14,10 +13,6 @@ from aiohttp import web
 
 COUNT_MAX = 4096
 BYTES_MAX = 32 << 20
-REQUEST_BYTES_MAX = 4096
-
-_LENGTH = re.compile(rb"\r\ncontent-length:[ \t]*(\d{1,9})[ \t]*\r\n", re.IGNORECASE)
-_SPECIAL = re.compile(rb"\r\n(?:connection:[ \t]*close|expect:|upgrade:)", re.IGNORECASE)
 
 
 class Answer(web.Response):
@@ -35,7 +30,7 @@ class ReadyAnswers:
     checked before."""
 
     def __init__(self) -> None:
-        self._answers: OrderedDict[bytes, tuple[Callable[[], bool], bytes]] = OrderedDict()
+        self._answers: OrderedDict[bytes, tuple[Callable[[], bool], bytes, bytes]] = OrderedDict()
         self._size = 0
 
     def find(self, request: bytes) -> bytes | None:
@@ -43,73 +38,42 @@ class ReadyAnswers:
         found = self._answers.get(request)
         if found is None:
             return None
-        stands, answer = found
+        stands, first, rest = found
         if stands():
-            return b"HTTP/1.1 200 OK\r\nDate: %s\r\n%s" % (_date(int(time.time())), answer)
+            return _dated(first, rest)
         self._drop(request)
         return None
 
-    def keep(self, request: bytes, answer: web.StreamResponse) -> None:
-        if (
-            isinstance(answer, Answer)
-            and answer.stands is not None
-            and answer.status == 200
-            and len(request) <= REQUEST_BYTES_MAX
-            and request.startswith(b"GET ")
-            and b" HTTP/1.1\r\n" in request
-            and not _SPECIAL.search(request)
-        ):
+    def keep(self, request: bytes, answer: Answer) -> bytes:
+        """Returns the bytes of an answer to a simple GET, and keeps them if it can stand."""
+        first, rest = _written(answer)
+        if answer.stands is not None and answer.status == 200:
             if request in self._answers:
                 self._drop(request)
-            written = _written(answer)
-            self._answers[request] = answer.stands, written
-            self._size += len(request) + len(written)
+            self._answers[request] = answer.stands, first, rest
+            self._size += len(request) + len(rest)
             while len(self._answers) > COUNT_MAX or self._size > BYTES_MAX:
                 self._drop(next(iter(self._answers)))
+        return _dated(first, rest)
 
     def _drop(self, request: bytes) -> None:
-        _, answer = self._answers.pop(request)
-        self._size -= len(request) + len(answer)
+        *_, rest = self._answers.pop(request)
+        self._size -= len(request) + len(rest)
 
 
-def _written(answer: Answer) -> bytes:
-    """All but its first line and its date."""
+def _written(answer: Answer) -> tuple[bytes, bytes]:
+    """Its first line, and all that follows its date."""
     body = answer.body
     assert isinstance(body, bytes)
-    headers = "".join(f"{name}: {value}\r\n" for name, value in answer.headers.items())
-    return f"{headers}Content-Length: {len(body)}\r\n\r\n".encode() + body
+    headers = "".join([f"{name}: {value}\r\n" for name, value in answer.headers.items()])
+    first = f"HTTP/1.1 {answer.status} {answer.reason}"
+    return first.encode(), f"{headers}Content-Length: {len(body)}\r\n\r\n".encode() + body
+
+
+def _dated(first: bytes, rest: bytes) -> bytes:
+    return b"%s\r\nDate: %s\r\n%s" % (first, _date(int(time.time())), rest)
 
 
 @lru_cache(maxsize=1)
 def _date(now: int) -> bytes:
     return formatdate(now, usegmt=True).encode()
-
-
-class Boundary:
-    """Knows where requests end in what a client sends, as far as this is simple.
-
-    A ready answer is only given for bytes that begin a request. What is part of a body, or follows
-    half of a head, may look the same.
-    """
-
-    __slots__ = ("_owed",)
-
-    def __init__(self) -> None:
-        self._owed: int | None = 0
-
-    def __bool__(self) -> bool:
-        """Whether the next byte begins a request."""
-        return self._owed == 0
-
-    def pass_on(self, data: bytes) -> None:
-        """These bytes came. Once they do not fit simply, nothing is known any more."""
-        if self._owed == 0:
-            head, end, body = data.partition(b"\r\n\r\n")
-            length = _LENGTH.search(head + b"\r\n")
-            chunked = b"transfer-encoding" in head.lower()
-            self._owed = int(length[1]) if length else 0
-            if not end or chunked:
-                self._owed = None
-            data = body
-        if self._owed is not None:
-            self._owed = self._owed - len(data) if len(data) <= self._owed else None

@@ -15,6 +15,7 @@ from gossip.catalog import Host, Services
 from gossip.consensus import Group
 from gossip.desk.calls.calls import Calls
 from gossip.desk.desk import Desk
+from gossip.servers.http.encodings import Encodings
 from gossip.servers.http.event_log import EventLog
 from gossip.servers.http.filters import Kind, chosen
 from gossip.servers.http.reading import Refusal
@@ -73,6 +74,7 @@ class Pool:
         on_leave: makes the agent leave the pool, and end.
         elsewhere: the way to other datacentres, if there is one.
         filled: whether folders of keys had any when they had this index.
+        encodings: the JSON of instances that clients have asked for.
     """
 
     desk: Desk
@@ -85,6 +87,7 @@ class Pool:
     on_leave: Callable[[], object] | None = None
     elsewhere: Elsewhere | None = None
     filled: dict[str, tuple[int, bool]] = field(default_factory=dict)
+    encodings: Encodings = field(default_factory=lambda: Encodings(encoded))
 
     @property
     def services(self) -> Services:
@@ -162,6 +165,10 @@ class Waited(ABC):
     @abstractmethod
     async def read(self, pool: Pool, request: Request) -> Any:
         """The answer as it is now."""
+
+    def at_once(self, pool: Pool, request: Request) -> Reply | None:
+        """What `read` finds, in one piece; None if only that can find it."""
+        return None
 
 
 @dataclass(frozen=True)

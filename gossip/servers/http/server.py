@@ -170,7 +170,9 @@ class Server(Closing):
         Raises:
             BindError: the address or port cannot be used.
         """
-        self._listener = await Listener.open(self.api.answer, "HTTP", self._bind, self.tls)
+        self._listener = await Listener.open(
+            self.api.answer, "HTTP", self._bind, self.tls, self.api.at_once
+        )
         self.page.start()
         self._following = [asyncio.create_task(self._events.follow())]
         if self._elsewhere is not None and not self.calls.policy.foreign:

@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from ipaddress import ip_address
 from typing import Protocol, Self
-from urllib.parse import unquote
 
 from aiohttp import web
 
@@ -17,6 +16,7 @@ from gossip._closing import Closing
 from gossip._tls.trust import Trust, trust_of
 from gossip.catalog.records import GATEWAY
 from gossip.servers.http.access import NOBODY, is_common
+from gossip.servers.http.api import path_of
 from gossip.servers.http.connections import Listener
 from gossip.servers.http.reading import Refusal
 from gossip.servers.http.ready import Answer
@@ -78,7 +78,7 @@ class GatewayServer(Closing):
         return await self.start()
 
     async def _answer(self, request: web.BaseRequest) -> web.StreamResponse:
-        path = unquote(request.rel_url.raw_path, errors="surrogateescape")
+        path = path_of(request)
         reason = self._objection(request, path)
         if reason is not None:
             return web.Response(status=403, text=f"{reason}\n")

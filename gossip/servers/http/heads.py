@@ -1,0 +1,95 @@
+"""Reads the head of a simple request, and knows where such a request ends. Pure.
+
+It takes only a narrow form that every parser reads alike. It refuses nothing: aiohttp gets all
+other requests, and everything that follows them on their connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+
+from multidict import CIMultiDict
+from yarl import URL
+
+HEAD_BYTES_MAX = 4096
+HEADERS_MAX = 64
+"""Both are below the limits of aiohttp."""
+
+_HEAD = re.compile(
+    rb"(GET|PUT|POST|DELETE) (/[!\"$-~]*+) HTTP/1\.1\r\n"  # visible ASCII, without "#"
+    rb"((?:[A-Za-z0-9-]++:[ -~]*+\r\n){0,%d}+)\r\n" % HEADERS_MAX
+)
+_LENGTH = re.compile(r"0|[1-9][0-9]{0,8}")
+_UNUSUAL = frozenset(
+    {"transfer-encoding", "upgrade", "expect", "proxy-connection", "sec-websocket-key1"}
+)
+"""Headers that can change where a request ends, or what follows it."""
+
+
+class Head:
+    """A simple request, with the attributes of aiohttp's request that guards and routes read.
+
+    size: bytes of the whole request, with its body.
+    """
+
+    __slots__ = ("headers", "method", "query", "rel_url", "size", "transport")
+
+    def __init__(self, method: str, target: str, headers: CIMultiDict[str], size: int) -> None:
+        path, _, query = target.partition("?")
+        self.method, self.headers, self.size = method, headers, size
+        self.rel_url = URL.build(path=path, query_string=query, encoded=True)  # as aiohttp does
+        self.query = self.rel_url.query
+        self.transport: asyncio.Transport | None = None
+
+    @property
+    def is_plain_get(self) -> bool:
+        """Whether it has no body, and the host that HTTP/1.1 demands."""
+        headers = self.headers
+        return (
+            self.method == "GET" and "Host" in headers and headers.get("Content-Length", "0") == "0"
+        )
+
+
+def head_of(data: bytes) -> Head | None:
+    """The head with which these bytes begin; None unless it is whole and simple."""
+    found = _HEAD.match(data, 0, HEAD_BYTES_MAX)
+    if found is None:
+        return None
+    headers: CIMultiDict[str] = CIMultiDict()
+    for line in found[3].decode().splitlines():
+        name, _, value = line.partition(":")
+        if name in headers or name.lower() in _UNUSUAL or value.endswith(" "):
+            return None  # versions of aiohttp differ in whether they keep a space at the end
+        headers[name] = value.lstrip()
+    length, connection = headers.get("Content-Length", "0"), headers.get("Connection", "keep-alive")
+    if not _LENGTH.fullmatch(length) or connection.lower() != "keep-alive":
+        return None
+    return Head(found[1].decode(), found[2].decode(), headers, found.end() + int(length))
+
+
+class Boundary:
+    """Knows where requests end in what a client sends, as long as all of them are simple.
+
+    Only bytes that begin a request may be answered without aiohttp. What is part of a body, or
+    follows half of a head, may look the same.
+    """
+
+    __slots__ = ("_owed",)
+
+    def __init__(self) -> None:
+        self._owed: int | None = 0
+
+    def __bool__(self) -> bool:
+        """Whether the next byte begins a request."""
+        return self._owed == 0
+
+    def pass_on(self, data: bytes) -> Head | None:
+        """Takes the next bytes, and returns their head if they are exactly one simple request."""
+        head = None
+        if self._owed == 0:
+            head = head_of(data)
+            self._owed = None if head is None else head.size
+        if self._owed is not None:
+            self._owed = self._owed - len(data) if len(data) <= self._owed else None
+        return head if self else None

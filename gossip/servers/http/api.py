@@ -179,14 +179,16 @@ class API:
         """The answer that was read in this state, and whether it stands later."""
         index, isolated = state
 
-        def stands() -> bool:
-            try:
-                return self._state(served, asked) == state
-            except gossip.StateError:  # the node was closed
-                return False
-
         answer = _response(reply, index, known=not isolated)
         if isinstance(reply.body, bytes) and served.steady and not asked.query.keys() & CHANGING:
+            present, node = served.follower(self._pool, asked), self._pool.services.node
+
+            def stands() -> bool:
+                try:
+                    return present() == index and node.isolated == isolated
+                except gossip.StateError:  # the node was closed
+                    return False
+
             answer.stands = stands
         return answer
 

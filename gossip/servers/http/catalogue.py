@@ -41,6 +41,10 @@ class Watched(Waited):
     def index(self, pool: Pool, request: Request) -> int:
         return pool.services.look().index_of(self.topic(request.rest))
 
+    def follower(self, pool: Pool, request: Request) -> Callable[[], int]:
+        look, topic = pool.services.look, self.topic(request.rest)
+        return lambda: look().index_of(topic)
+
     async def changed(self, pool: Pool, request: Request, since: int) -> None:
         await pool.services.changed(self.topic(request.rest), since)
 

@@ -6,6 +6,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, TypeAlias
 
 from multidict import MultiMapping
@@ -158,6 +159,10 @@ class Waited(ABC):
     def index(self, pool: Pool, request: Request) -> int:
         """The index of the last change, above 0."""
 
+    def follower(self, pool: Pool, request: Request) -> Callable[[], int]:
+        """`index` for a request that comes again and again: it prepares what stays the same."""
+        return partial(self.index, pool, request)
+
     @abstractmethod
     async def changed(self, pool: Pool, request: Request, since: int) -> None:
         """Waits until the index is no longer `since`."""
@@ -180,6 +185,9 @@ class OfShared(Waited):
 
     def index(self, pool: Pool, request: Request) -> int:
         return pool.shared.index_of(self.prefix + request.rest) or 1  # nothing was ever there
+
+    def follower(self, pool: Pool, request: Request) -> Callable[[], int]:
+        return partial(pool.shared.kept().get, None, self.index, pool, request)
 
     async def changed(self, pool: Pool, request: Request, since: int) -> None:
         seen = since

@@ -6,6 +6,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, TypeAlias
 
 from multidict import MultiMapping
@@ -15,6 +16,7 @@ from gossip.catalog import Host, Services
 from gossip.consensus import Group
 from gossip.desk.calls.calls import Calls
 from gossip.desk.desk import Desk
+from gossip.servers.http.encodings import Encodings
 from gossip.servers.http.event_log import EventLog
 from gossip.servers.http.filters import Kind, chosen
 from gossip.servers.http.reading import Refusal
@@ -73,6 +75,7 @@ class Pool:
         on_leave: makes the agent leave the pool, and end.
         elsewhere: the way to other datacentres, if there is one.
         filled: whether folders of keys had any when they had this index.
+        encodings: the JSON of instances that clients have asked for.
     """
 
     desk: Desk
@@ -85,6 +88,7 @@ class Pool:
     on_leave: Callable[[], object] | None = None
     elsewhere: Elsewhere | None = None
     filled: dict[str, tuple[int, bool]] = field(default_factory=dict)
+    encodings: Encodings = field(default_factory=lambda: Encodings(encoded))
 
     @property
     def services(self) -> Services:
@@ -155,6 +159,10 @@ class Waited(ABC):
     def index(self, pool: Pool, request: Request) -> int:
         """The index of the last change, above 0."""
 
+    def follower(self, pool: Pool, request: Request) -> Callable[[], int]:
+        """`index` for a request that comes again and again: it prepares what stays the same."""
+        return partial(self.index, pool, request)
+
     @abstractmethod
     async def changed(self, pool: Pool, request: Request, since: int) -> None:
         """Waits until the index is no longer `since`."""
@@ -162,6 +170,10 @@ class Waited(ABC):
     @abstractmethod
     async def read(self, pool: Pool, request: Request) -> Any:
         """The answer as it is now."""
+
+    def at_once(self, pool: Pool, request: Request) -> Reply | None:
+        """What `read` finds, in one piece; None if only that can find it."""
+        return None
 
 
 @dataclass(frozen=True)
@@ -173,6 +185,9 @@ class OfShared(Waited):
 
     def index(self, pool: Pool, request: Request) -> int:
         return pool.shared.index_of(self.prefix + request.rest) or 1  # nothing was ever there
+
+    def follower(self, pool: Pool, request: Request) -> Callable[[], int]:
+        return partial(pool.shared.kept().get, None, self.index, pool, request)
 
     async def changed(self, pool: Pool, request: Request, since: int) -> None:
         seen = since

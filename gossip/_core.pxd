@@ -255,6 +255,11 @@ cdef void rng_start(rng_t* rng, uint64_t seed) noexcept nogil
 cdef uint64_t rng_draw(rng_t* rng) noexcept nogil
 cdef uint32_t rng_pick(rng_t* rng, uint32_t n) noexcept nogil
 
+# For any thread, without the lock. The two counts only rise.
+cdef uint64_t swim_member_changes(swim_t* s) noexcept nogil
+cdef uint64_t swim_record_changes(swim_t* s) noexcept nogil
+cdef uint64_t hash_bytes(uint64_t seed, const uint8_t* data, size_t size) noexcept nogil
+
 # For a core that `Swim.share` was called of: around each of the calls above, and not with the GIL.
 cdef void lock_take(lock_t* lock) noexcept nogil
 cdef void lock_release(lock_t* lock) noexcept nogil

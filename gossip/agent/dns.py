@@ -18,6 +18,7 @@ class DNS(Served[Server]):
             datacenter=self.context.own.datacenter,
             ready=self.context.ready,
             elsewhere=self._resolve,
+            thread=True,
         )
 
     async def _resolve(self, datacenter: str, packet: bytes, udp: bool) -> bytes | None:

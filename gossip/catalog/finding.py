@@ -50,6 +50,7 @@ class Finding:
         self._outside: Any = None
         self._external = ExternalRecords()
         self._waiting: defaultdict[Topic, set[asyncio.Future[None]]] = defaultdict(set)
+        self._listeners: list[Callable[[], None]] = []  # hear of changes before those who wait
         self._failures: dict[str, _Failure] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._ended = False
@@ -256,6 +257,8 @@ class Finding:
             self._told_misfits.add(owner)
             text = "records of %s are no services or checks, and are left out: %s"
             _log.warning(text, printable(owner), printable(catalog.misfits[owner]))
+        for listener in self._listeners:
+            listener()
         if catalog.touched:
             touched, catalog.touched = catalog.touched, set()
             for topic in touched & self._waiting.keys():
@@ -270,6 +273,8 @@ class Finding:
     def _end(self) -> None:
         self._ended = True
         self._kept = Kept(int)  # nobody tells of members any more
+        for listener in self._listeners:
+            listener()
         for waiting in self._waiting.values():
             _set(waiting)
 

@@ -88,6 +88,13 @@ SHOWN = frozenset(
             )
             for name in ("Door", "not_bound", "streams")
         ),
+        *(
+            ("gossip/servers/dns/repeating.py", f"gossip.{name}")
+            for name in (
+                *("_dns.CLIENT_BYTES", "_dns.Repeater", "_dns.key_of"),
+                "_udp.keep_from_children",
+            )
+        ),
         ("gossip/servers/http/connections.py", "gossip._io.door.Door"),
         *(
             ("gossip/mesh/sockets.py", f"gossip._io.{name}")
@@ -161,7 +168,7 @@ ROOM_OF = {
         ),
         "values",
     ),
-    **dict.fromkeys(("_core", "_udp", "_worker", "_evp", "_sim", "_translate"), "core"),
+    **dict.fromkeys(("_core", "_udp", "_worker", "_dns", "_evp", "_sim", "_translate"), "core"),
     **dict.fromkeys(("keyring", "_aead"), "keyring"),
     **dict.fromkeys(("_serf", "consul"), "serf"),
     "sim": "sim",

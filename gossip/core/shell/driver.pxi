@@ -250,6 +250,19 @@ cdef uint32_t swim_packet_max(const swim_t* s) noexcept nogil:
 
 # --- Serf's layer -------------------------------------------------------------------------------
 
+cdef uint64_t swim_member_changes(swim_t* s) noexcept nogil:
+    """Those of memberlist's table, and of Serf's."""
+    cdef uint64_t of_serf = 0 if s.delegate == NULL else gossip_read(&serf_of(s).table.changes)
+    return gossip_read(&s.table.changes) + of_serf
+
+
+cdef uint64_t swim_record_changes(swim_t* s) noexcept nogil:
+    """0 without replicated state."""
+    if s.delegate == NULL or state_of(s) == NULL:
+        return 0
+    return gossip_read(&state_of(s).records.index)
+
+
 cdef uint32_t swim_serf_rows(swim_t* s) noexcept nogil:
     """Rows of Serf's table ever used; 0 without the layer."""
     return 0 if s.delegate == NULL else serf_of(s).table.used

@@ -42,6 +42,20 @@ class View(NamedTuple):
     server: str = "127.0.0.1"
 
 
+class Known(NamedTuple):
+    """An answer, and what it was made of: a topic of a view, at this index."""
+
+    question: Question
+    answer: Answer
+    view: View
+    topic: Topic
+    at: int
+
+    def holds(self, view: View) -> bool:
+        """Whether this is still the answer."""
+        return view is self.view and view.catalog.index_of(self.topic) == self.at
+
+
 def answer(question: Question, view: View) -> Answer:
     """What the catalogue says. A name that only has records of other types is not unknown."""
     if question.problem:

@@ -7,6 +7,7 @@ import random
 import socket
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Self, TypeAlias
 
 import gossip
@@ -14,10 +15,10 @@ from gossip._closing import Closing
 from gossip._guard import place_to_serve
 from gossip._io.door import Door, not_bound, streams
 from gossip.catalog import Catalog, Services
-from gossip.catalog.table import Topic
 from gossip.servers.dns import wire
-from gossip.servers.dns.answers import View, answer, datacenter_in, topic_of
-from gossip.servers.dns.wire import Answer, Code, Question
+from gossip.servers.dns.answers import Known, View, answer, datacenter_in, topic_of
+from gossip.servers.dns.repeating import Repeating
+from gossip.servers.dns.wire import Code
 
 DEFAULT_PORT = 8600
 DEFAULT_ADDRESS = f"127.0.0.1:{DEFAULT_PORT}"
@@ -53,8 +54,6 @@ class Server(Closing):
                 ...
 
     It listens only on loopback: answers to forged questions could flood a stranger.
-
-    answers: how many it gave, by their code, as `no_such_name`.
     """
 
     def __init__(
@@ -65,6 +64,7 @@ class Server(Closing):
         datacenter: str = "dc1",
         ready: Callable[[], bool] = lambda: True,
         elsewhere: Elsewhere | None = None,
+        thread: bool = False,
     ) -> None:
         """Checks its arguments; `start` opens the sockets.
 
@@ -75,6 +75,8 @@ class Server(Closing):
             ready: whether the node has heard from its pool. Until then clients are told that the
                 server has failed: after "there is none" they would drop every instance.
             elsewhere: asks another datacentre: its name, the packet, and whether it came by UDP.
+            thread: whether a thread that needs no GIL repeats answers over UDP, also while the
+                event loop is busy. It notices only within a second that `ready` is false again.
 
         Raises:
             ArgumentError: the address cannot be used.
@@ -84,14 +86,24 @@ class Server(Closing):
         self._datacenter = datacenter
         self._is_ready = ready
         self._elsewhere = elsewhere
-        self._ready: dict[bytes, tuple[Question, Answer, Topic, int]] = {}
+        self._threaded = thread
+        self._repeating: Repeating | None = None
+        self._ready: dict[bytes, Known] = {}
         self._view: View | None = None
         self._sample = random.Random().sample
         self._socket: socket.socket | None = None
         self._door = Door("DNS by TCP", CONNECTIONS_MAX)
         self._connections: set[asyncio.Task[None]] = set()
         self._forwarded: set[asyncio.Task[None]] = set()
-        self.answers = {code.name.lower(): 0 for code in _CODES}
+        self._answers = {code.name.lower(): 0 for code in _CODES}
+
+    @property
+    def answers(self) -> dict[str, int]:
+        """How many it gave, by their code, as `no_such_name`."""
+        if self._repeating is None:
+            return self._answers
+        counts = zip(self._answers.items(), self._repeating.repeated(), strict=False)
+        return {code: count + repeated for (code, count), repeated in counts}
 
     @property
     def address(self) -> gossip.Address:
@@ -102,20 +114,24 @@ class Server(Closing):
 
     def answered(self, packet: bytes, *, udp: bool) -> bytes | None:
         """The answer to a packet; None for what is no question."""
+        known = self._known(packet)
+        return known and wire.pack(packet[:2], known.question, known.answer, self._sample, udp=udp)
+
+    def _known(self, packet: bytes) -> Known | None:
         view = self._look()
         known = self._ready.get(packet[2:])
-        if known is None or known[3] != view.catalog.index_of(known[2]):
+        if known is None or not known.holds(view):
             question = wire.read(packet)
             if question is None:
                 return None
             found = answer(question, view)
             topic = topic_of(question, found)
-            known = question, found, topic, view.catalog.index_of(topic)
+            known = Known(question, found, view, topic, view.catalog.index_of(topic))
             if len(packet) <= READY_BYTES:
                 self._ready[packet[2:]] = known
             if len(self._ready) > READY_MAX:
                 del self._ready[next(iter(self._ready))]
-        return wire.pack(packet[:2], known[0], known[1], self._sample, udp=udp)
+        return known
 
     def _look(self) -> View:
         """The present state of the catalogue."""
@@ -133,6 +149,7 @@ class Server(Closing):
 
         Raises:
             BindError: the address or port cannot be used.
+            StateError: with `thread`, the node is not running.
         """
         host, port = self._bind
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
@@ -150,13 +167,27 @@ class Server(Closing):
                 if not tries_left:
                     raise not_bound("DNS", self._bind, error) from error
         self._socket = datagrams
-        asyncio.get_running_loop().add_reader(datagrams, self._readable, datagrams)
+        readable = partial(self._readable, datagrams)
+        try:
+            if self._threaded:
+                self._repeating = Repeating(
+                    self._services, datagrams, self._look, self._known, readable
+                )
+            else:
+                asyncio.get_running_loop().add_reader(datagrams, readable)
+        except BaseException:
+            await self.close()
+            raise
         return self
 
     async def close(self) -> None:
         """Closes the sockets and all connections."""
-        if self._socket is not None:
+        if self._repeating is not None:
+            self._repeating.close()
+            self._answers, self._repeating = self.answers, None
+        elif self._socket is not None:
             asyncio.get_running_loop().remove_reader(self._socket)
+        if self._socket is not None:
             self._socket.close()
             self._socket = None
         await self._door.close()
@@ -169,22 +200,30 @@ class Server(Closing):
     async def __aenter__(self) -> Self:
         return await self.start()
 
-    def _readable(self, datagrams: socket.socket) -> None:
+    def _readable(self, datagrams: socket.socket, most: int = DATAGRAMS) -> None:
         """Reads the socket itself: asyncio's transport for datagrams takes four times as long."""
-        for _ in range(DATAGRAMS):
+        repeating = self._repeating
+        for _ in range(most):
             try:
-                packet, client = datagrams.recvfrom(wire.TCP_BYTES)
-                reply = self.answered(packet, udp=True)
-                if reply is not None and self._is_for_others(reply):
+                packet, client = (
+                    repeating.receive() if repeating else datagrams.recvfrom(wire.TCP_BYTES)
+                )
+                known = self._known(packet)
+                if known is None:
+                    continue
+                if repeating:
+                    repeating.offer(packet, known)
+                reply = wire.pack(packet[:2], known.question, known.answer, self._sample, udp=True)
+                if self._is_for_others(reply):
                     self._forward(packet, reply, datagrams, client)
-                elif reply is not None:
+                else:
                     datagrams.sendto(self._counted(reply), client)
             except OSError:  # nothing more to read, or no room to send: the client asks again
                 return
 
     def _counted(self, reply: bytes) -> bytes:
         code = reply[3] & 0xF
-        self.answers[(_CODES[code] if code < len(_CODES) else Code.FAILED).name.lower()] += 1
+        self._answers[(_CODES[code] if code < len(_CODES) else Code.FAILED).name.lower()] += 1
         return reply
 
     # Questions for other datacentres.

@@ -110,6 +110,22 @@ class Answer(NamedTuple):
     most: int = TCP_BYTES
 
 
+class Plan(NamedTuple):
+    """An answer for one client, before its records are drawn.
+
+    wanted: how many records to draw. needed: with fewer, the packet counts as truncated. room: the
+    bytes that the records may take. edns: the last record.
+    """
+
+    flags: int
+    found: Sequence[Found]
+    wanted: int
+    needed: int
+    room: int
+    authority: bytes
+    edns: bytes
+
+
 Sample: TypeAlias = Callable[[Sequence[Found], int], Sequence[Found]]
 
 
@@ -179,20 +195,11 @@ def _additional(question: Question, packet: bytes, at: int) -> tuple[Question, i
 
 
 def pack(ident: bytes, question: Question, answer: Answer, sample: Sample, *, udp: bool) -> bytes:
-    """The packet with an answer, with as many of its records as fit.
+    """The packet with an answer, with as many of its records as fit. `_dns.pyx` draws the same way.
 
     ident: the first two bytes of the question. sample: draws so many records in random order.
     """
-    code, found, authority, whole, most = answer
-    limit, by_udp = _bounds(question, udp)
-    edns = b""
-    if question.size is not None:
-        more = (code >> 4) << 24 | (_SECURE if question.secure else 0)
-        edns = b"\0" + _KIND.pack(Type.OPT, EDNS_BYTES, more, 0)
-    room = limit - _HEAD.size - len(question.asked) - len(authority) - len(edns)
-    wanted = min(len(found), most, room // _RECORD_BYTES_MIN + 1)
-    if not whole:
-        wanted = min(wanted, by_udp)
+    flags, found, wanted, needed, room, authority, edns = plan(question, answer, udp=udp)
     records: list[bytes] = []
     extras: dict[bytes, bytes] = {}
     end = _HEAD.size + len(question.asked)
@@ -206,14 +213,30 @@ def pack(ident: bytes, question: Question, answer: Answer, sample: Sample, *, ud
         records.append(record)
         if extra:
             extras[target] = extra
-    flags = _RESPONSE | question.flags & (_OPERATION | _RECURSION_WISHED) | code & 0xF
-    if code in (Code.DONE, Code.NO_SUCH_NAME):
-        flags |= _AUTHORITATIVE
-    if len(records) < (len(found) if whole else min(len(found), 1)):
+    if len(records) < needed:
         flags |= _CUT  # the client asks again by TCP
     counts = len(records), 1 if authority else 0, len(extras) + (1 if edns else 0)
     head = _HEAD.pack(ident, flags, 1 if question.asked else 0, *counts)
     return b"".join((head, question.asked, *records, authority, *extras.values(), edns))
+
+
+def plan(question: Question, answer: Answer, *, udp: bool) -> Plan:
+    """All of a packet that does not depend on the draw."""
+    code, found, authority, whole, most = answer
+    limit, by_udp = _bounds(question, udp)
+    edns = b""
+    if question.size is not None:
+        more = (code >> 4) << 24 | (_SECURE if question.secure else 0)
+        edns = b"\0" + _KIND.pack(Type.OPT, EDNS_BYTES, more, 0)
+    room = limit - _HEAD.size - len(question.asked) - len(authority) - len(edns)
+    wanted = min(len(found), most, room // _RECORD_BYTES_MIN + 1)
+    if not whole:
+        wanted = min(wanted, by_udp)
+    flags = _RESPONSE | question.flags & (_OPERATION | _RECURSION_WISHED) | code & 0xF
+    if code in (Code.DONE, Code.NO_SUCH_NAME):
+        flags |= _AUTHORITATIVE
+    needed = len(found) if whole else min(len(found), 1)
+    return Plan(flags, found, wanted, needed, room, authority, edns)
 
 
 def _again(name: bytes, at: int) -> bytes:

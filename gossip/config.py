@@ -151,15 +151,15 @@ class Config:
     name: Annotated[
         str | None,
         Checked(_checks.own_name_problem, "1 to 255 bytes"),
-        "the node's name, which must be unique in the pool. The default is GOSSIP_NAME, or else "
-        "the host name",
+        "the node's name, which must be unique in the pool. The default is the environment "
+        "variable GOSSIP_NAME, or the host name if that variable is not set",
     ] = None
     seeds: Annotated[
         Sequence[str],
         Checked(_checks.seeds_problem),
         "the nodes to contact in order to join the pool, as `[nodename/]host[:port]`. The default "
-        "port is the port in `bind`, or 7946 if that is 0. By default the seeds are read from "
-        "GOSSIP_SEEDS, separated by commas or spaces",
+        "port is the port in `bind`, or 7946 if `bind` has port 0. By default the seeds are read "
+        "from GOSSIP_SEEDS, separated by commas or spaces",
     ] = ()
     key: Annotated[
         Keys | None,
@@ -179,14 +179,14 @@ class Config:
         "the IP address and port to listen on for UDP and TCP, as `address[:port]`. Port 0 picks "
         "a free port. With `10.0.0.7:7946 or free`, the first node on a machine gets that port, "
         "and each further node picks a free port and joins the first node. A loopback address "
-        "without a port behaves the same way. The default comes from GOSSIP_BIND, if that is set",
+        "without a port implies `or free`. The default comes from GOSSIP_BIND, if that is set",
     ] = DEFAULT_BIND
     advertise: Annotated[
         str | None,
         Checked(_checks.advertise_problem),
         "the `address[:port]` at which other members reach this node, for example behind NAT or a "
-        "proxy. The default is the address in `bind`. If that is 0.0.0.0 or [::], the node "
-        "advertises the local address of its first connection to a seed or from another member",
+        "proxy. The default is the address in `bind`. If `bind` is 0.0.0.0 or [::], the node "
+        "advertises the local address of its first connection with a seed or another member",
     ] = None
     label: Annotated[
         str,
@@ -268,7 +268,7 @@ class Config:
     suspicion_max_timeout_mult: Annotated[
         int,
         Count(1, 1000),
-        "if no other member confirms a suspicion, the time until the member is marked as failed "
+        "if nobody confirms a suspicion, the time until the suspected member is marked as failed "
         "is longer by this factor",
     ] = 6
     push_pull_interval: Annotated[
@@ -286,7 +286,7 @@ class Config:
         float,
         Seconds(0.001, HOUR),
         "how long the node waits for the answer to a probe before it asks other members to ping "
-        "the same member",
+        "the target of the probe",
     ] = 0.5
     disable_tcp_pings: Annotated[
         bool, Switch(), "do not try TCP when a member does not answer over UDP"
@@ -294,7 +294,8 @@ class Config:
     awareness_max_multiplier: Annotated[
         int,
         Count(1, 1000),
-        "an unhealthy node lengthens its probe interval by at most this factor",
+        "a node whose probes keep failing may be at fault itself, so it lengthens its probe "
+        "interval, by at most this factor",
     ] = 8
     gossip_nodes: Annotated[
         int,
@@ -321,7 +322,7 @@ class Config:
     gossip_verify_outgoing: Annotated[
         bool,
         Switch(),
-        "if the node has an encryption key, encrypt outgoing traffic. Turn this and "
+        "if the node has an encryption key, encrypt outgoing traffic. Turn this setting and "
         "`gossip_verify_incoming` off while you add a key to a running pool",
     ] = True
     enable_compression: Annotated[
@@ -337,8 +338,8 @@ class Config:
     dead_node_reclaim_time: Annotated[
         float,
         Seconds(0, YEAR),
-        "how long after a member's failure a node at a different address may take over its name; "
-        "0 means never",
+        "how long a member must have been marked as failed before a node at a different address "
+        "may take over its name; 0 means never",
     ] = 0.0
     require_node_names: Annotated[
         bool,
@@ -411,8 +412,8 @@ class Config:
         AeadChoice,
         Choice(get_args(AeadChoice)),
         "which library does the encryption. 'evp' uses Python's or the system's OpenSSL, and does "
-        "not need the GIL. 'cryptography' needs the GIL for each packet. 'auto' uses the first of "
-        "these that works; `Stats.aead` shows which one was chosen",
+        "not need the GIL. 'cryptography' needs the GIL for each packet. 'auto' tries 'evp' "
+        "first, then 'cryptography'; `Stats.aead` shows which one was chosen",
     ] = "auto"
     driver: Annotated[
         DriverChoice,

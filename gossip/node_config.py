@@ -142,8 +142,8 @@ class NodeConfig(Config):
     state: Annotated[
         bool,
         Switch(core=False),
-        "take part in replicated state (`Node.state`): keep the records of all such nodes, and "
-        "write this node's own",
+        "take part in replicated state (`Node.state`): keep the records of all nodes that have "
+        "this setting, and write this node's own records",
     ] = False
     state_path: Annotated[
         str | PurePath | None,
@@ -233,13 +233,18 @@ class NodeConfig(Config):
         "a member that is back within this time after it failed is counted as flapping",
     ] = 60.0
     queue_check_interval: Annotated[
-        float, Seconds(0, DAY), "how often the length of the queues is checked; 0: never"
+        float,
+        Seconds(0, DAY),
+        "how often the node checks the length of its queues of outgoing gossip; 0 turns the check "
+        "off",
     ] = 30.0
     queue_depth_warning: Annotated[
         int, Count(1, 1 << 20), "log a warning if a queue holds this many messages"
     ] = 128
     max_queue_depth: Annotated[
-        int, Count(0, 1 << 20), "at each check, a longer queue is cut down to this many messages"
+        int,
+        Count(0, 1 << 20),
+        "once per `queue_check_interval`, a longer queue is cut down to this many messages",
     ] = 4096
     min_queue_depth: Annotated[
         int,

@@ -163,7 +163,8 @@ class Own:
     ] = "text"
     log_file: Annotated[
         File,
-        "log to this file instead, with timestamps and events; SIGHUP reopens it, for logrotate",
+        "log to this file instead of standard error, with timestamps and events; SIGHUP reopens "
+        "it, for logrotate",
     ] = None
     serve: Annotated[
         On,
@@ -203,9 +204,9 @@ class Own:
         "the certificate for serving `http` over HTTPS, with the certificates of its issuers, "
         "in PEM",
     ] = None
-    http_key_file: Annotated[File, "the key of that certificate, unless it is in the same file"] = (
-        None
-    )
+    http_key_file: Annotated[
+        File, "the private key for `http_cert_file`, unless that file contains the key"
+    ] = None
     http_plaintext: Annotated[
         On, "serve `http` beyond loopback without a certificate; tokens then travel in clear text"
     ] = False
@@ -218,7 +219,9 @@ class Own:
         On, "allow checks that run programs in service definition files"
     ] = False
     enable_script_checks: Annotated[
-        On, "also allow clients of `http` to register such checks; they then need a token"
+        On,
+        "also allow clients of `http` to register checks that run programs; the clients then need "
+        "a token",
     ] = False
     data_dir: Annotated[
         File,
@@ -241,7 +244,8 @@ class Own:
         Sequence[str],
         Checked(_identity_problem, "SERVICE=USER, or none"),
         "the only local user who may act as a service, such as `db=postgres`; `none` assigns no "
-        "user. With either, only root and the agent's user can change rules and control the agent",
+        "user. With any value, even `none`, only root and the agent's user can change rules and "
+        "control the agent",
     ] = ()
     service_key_file: Annotated[
         File,
@@ -255,8 +259,8 @@ class Own:
     ] = None
     service_cert_file: Annotated[
         Files,
-        "a service and a file, as `db=FILE`. The file has the service's certificate from that "
-        "authority, the issuers' certificates, and the private key",
+        "a service and a file, as `db=FILE`. The file has the service's certificate from the "
+        "authority in `service_roots_file`, the issuers' certificates, and the private key",
     ] = ()
     raft: Annotated[
         File,
@@ -290,7 +294,7 @@ class Own:
     leave_on_terminate: Annotated[
         On, "leave the pool at SIGTERM; if off, the others mark this member as failed", RELOADS
     ] = True
-    leave_on_interrupt: Annotated[On, "the same for SIGINT", RELOADS] = True
+    leave_on_interrupt: Annotated[On, "like `leave_on_terminate`, but for SIGINT", RELOADS] = True
 
 
 _HINTS = get_type_hints(Own, include_extras=True)

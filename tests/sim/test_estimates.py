@@ -143,5 +143,6 @@ def test_pairs_that_stand_the_other_way_round_are_named_and_told_apart() -> None
     assert found.pairs == 3
     assert found.reversed == ("a and b", "a and c", "b and c")
     assert found.contradicted == ("a and c", "b and c")
-    assert order({"a": figure(1, 2, 1), "b": figure(2, 3, 2)}).text() == "as published"
-    assert found.text().startswith("0 of 3 pairs")
+    same = order({"a": figure(1, 2, 1), "b": figure(2, 3, 2)})
+    assert same.text("rows") == "Our results put the rows in the same order as the paper's results"
+    assert found.text("rows").startswith("We compared the rows two at a time, and in 0 of the 3 ")

@@ -16,13 +16,16 @@ FEW = 100
 YES, BY_INTERVAL, NO = "✓", "~", "✗"
 
 LEGEND = (
-    "Each cell shows our result, the published result, and in parentheses {relation}.\n"
-    "The second line of a cell is the 95 % interval for an experiment as large as the paper's, "
-    "estimated from the variation\nbetween our runs. "
-    f"{YES} means that our result is within {{band}} of the published result.\n"
-    f"{BY_INTERVAL} means that our result is further away, but part of its interval is that close. "
-    f"For a count of fewer than {FEW} events,\n{BY_INTERVAL} means that the interval contains the "
-    f"published result. {NO} means that the results disagree."
+    "Each cell of the table shows our result, the published result, and in parentheses "
+    "{relation}.\n"
+    "The second line of a cell is the 95 % confidence interval of our result, for an experiment "
+    "with as many runs as the paper's.\nWe estimate that interval from the variation between our "
+    f"runs.\nThe mark {YES} means that our result is within {{band}} of the published result.\n"
+    f"The mark {BY_INTERVAL} means that our result is outside this tolerance, but part of its "
+    "confidence interval is inside.\n"
+    f"A count of fewer than {FEW} events is too noisy for a tolerance, so it gets {BY_INTERVAL} if "
+    "its confidence interval contains the published result.\n"
+    f"The mark {NO} means that our result disagrees with the published result."
 )
 
 
@@ -88,16 +91,22 @@ class Order:
     reversed: tuple[str, ...]
     contradicted: tuple[str, ...]
 
-    def text(self) -> str:
+    def text(self, rows: str) -> str:
+        """`rows` says what was ranked, in the plural."""
         if not self.reversed:
-            return "our ranking is the same as the paper's"
+            return f"Our results put the {rows} in the same order as the paper's results"
         right = self.pairs - len(self.reversed)
         if self.contradicted:
-            overlap = f"The 95 % intervals do not overlap for {'; '.join(self.contradicted)}"
+            apart = "; ".join(self.contradicted)
+            overlap = f"Our 95 % confidence intervals do not overlap for {apart}"
         else:
-            overlap = "In each reversed pair, the two 95 % intervals overlap"
+            overlap = (
+                "In each reversed pair, the 95 % confidence intervals of our two results overlap, "
+                "so the reversal may be due to chance"
+            )
         return (
-            f"{right} of {self.pairs} pairs of configurations rank as in the paper. "
+            f"We compared the {rows} two at a time, and in {right} of the {self.pairs} pairs "
+            "our results are in the same order as the paper's. "
             f"Reversed pairs: {'; '.join(self.reversed)}. {overlap}"
         )
 

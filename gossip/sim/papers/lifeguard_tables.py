@@ -43,6 +43,23 @@ PERCENTS = (50, 99, 99.9)
 LATENCIES = ("median first", "99 % first", "99.9 % first", "median full", "99 % full",
              "99.9 % full")  # fmt: skip
 
+# What each column shows, for the sentences under a table.
+MEANINGS = {
+    "FP": "counts false positives (healthy members that were marked as failed)",
+    "FP at healthy": "counts how often one healthy member wrongly marked another as failed",
+    "messages": "counts the messages that the nodes sent",
+    "bytes": "counts the bytes that the nodes sent",
+    **{
+        f"{column} {until}": f"shows the {statistic} time until {who} detected a blocked member"
+        for until, who in (("first", "one healthy node has"), ("full", "all healthy nodes have"))
+        for column, statistic in (
+            ("median", "median"),
+            ("99 %", "99th percentile of the"),
+            ("99.9 %", "99.9th percentile of the"),
+        )
+    },
+}
+
 WRONG = Grid(CONFIGURATIONS, gaps=True)
 SLOW = Grid(CONFIGURATIONS, gaps=False)
 
@@ -141,16 +158,21 @@ def legend(band: str, grid: Grid, effort: Effort, relation: str = "their ratio")
     return f"{LEGEND.format(band=band, relation=relation)}\n{runs}"
 
 
-def judge(result: Result, columns: Mapping[str, Mapping[str, Compared]], effort: Effort) -> None:
+def judge(
+    result: Result,
+    columns: Mapping[str, Mapping[str, Compared]],
+    effort: Effort,
+    rows: str = "protocol variants",
+) -> None:
     """Says of each column whether its order is the published one. No two figures may stand the
     other way round and be told apart. That each agrees is asked of the full form: the quick one
     has other cells."""
     lines = [
-        "For each column, this list compares our ranking of the configurations with the paper's:"
+        "For each column of results, this list says whether we rank the rows as the paper does:"
     ]
     for what, figures in columns.items():
         found = order(figures)
-        lines.append(f'* In the column "{what}", {found.text()}.')
+        lines.append(f'* The column "{what}" {MEANINGS[what]}. {found.text(rows)}.')
         for pair in found.contradicted:
             result.demand(False, f"{result.title}: {what}: {pair} stand the other way round")
         for name, each in figures.items():
@@ -225,8 +247,8 @@ def absolute(found: Mapping[str, Tally]) -> str:
             cells.append(f"{measured.value:,.0f} / {published:,} ({related})<br>{span(measured)}")
         rows.append([name, *cells])
     return (
-        "The next table compares our absolute counts with the paper's, each for a total of "
-        f"{TABLE_IV_RUNS:,} runs:\n\n" + table(["configuration", *COUNTS], rows)
+        "The next table compares our numbers of false positives (FP) with the paper's, each for a "
+        f"total of {TABLE_IV_RUNS:,} runs:\n\n" + table(["configuration", *COUNTS], rows)
     )
 
 
@@ -245,9 +267,10 @@ def origins(found: Mapping[str, Tally]) -> str:
                 means.append(f"{tally.count(wrong, among) / runs:.3g}")
             rows.append([name, duration, *means])
     return (
-        "The next table shows the mean number of false positives per run. Each row is for one "
-        "length of the anomaly, and each\ncolumn for one gap between anomalies, both in "
-        "milliseconds. The means include the runs with every number of slow members:\n\n"
+        "The next table shows the mean number of false positives per run. In a run, some "
+        "members are blocked again and again.\nEach row is for one length of the blocked periods "
+        '("anomaly"), and each column for one gap between them, both in milliseconds.\n'
+        "Each mean covers all runs with that length and gap, however many members were blocked:\n\n"
         + table(["configuration", "anomaly", *(f"gap {gap}" for gap in gaps)], rows)
     )
 
@@ -271,9 +294,9 @@ def figure_2(found: Mapping[str, Tally]) -> str:
                              for slow, count in mine.items())])  # fmt: skip
     slow_ones = by_slow(found["SWIM"])
     return (
-        "The next table repeats Figure 2 of the paper. It counts the false positives in "
-        f"{FIGURE_2_RUNS} runs for each number of slow\nmembers. The published counts are "
-        "approximate, because we read them off the figure:\n\n"
+        "The next table repeats Figure 2 of the paper. Each column is for one number of slow "
+        f"(blocked) members, and counts the false\npositives in {FIGURE_2_RUNS} runs. The "
+        "published counts are approximate, because we read them off the figure:\n\n"
         + table(["configuration", *(f"{slow} slow" for slow in slow_ones)], rows)
     )
 
@@ -311,7 +334,7 @@ def load(effort: Effort) -> Result:
     header = ["configuration", "messages", *(f"{what}, % of SWIM" for what in columns)]
     result.tables += [
         table(header, rows),
-        legend(f"{LOAD_POINTS} points", WRONG, effort, "their difference"),
+        legend(f"{LOAD_POINTS} percentage points", WRONG, effort, "their difference"),
     ]
     judge(result, columns, effort)
     for name, each in columns["messages"].items():
@@ -371,9 +394,10 @@ def sweep(effort: Effort) -> Result:
         table(["alpha/beta", *LATENCIES], [row[:-counts] for row in rows]),
         legend("30 %", slow_grid, effort),
         table(["alpha/beta", *list(figures)[-counts:]], [[row[0], *row[-counts:]] for row in rows]),
-        f"This table is based on {wrong_grid.passes(effort)} runs per combination of parameters.",
+        f"The table of false positives (FP) above is based on {wrong_grid.passes(effort)} runs per "
+        "combination of parameters.",
     ]
-    judge(result, figures, effort)
+    judge(result, figures, effort, "alpha/beta settings")
     for name, each in figures[LATENCIES[0]].items():
         near = abs(each.measured.value - each.published) < 15
         result.demand(near, f"lifeguard-sweep: {name}: median first {each.measured.value:.1f} %")

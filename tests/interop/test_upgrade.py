@@ -279,6 +279,21 @@ async def test_requests_go_between_all_nodes_of_both_releases_and_old_ones_get_n
         pool.no_old_node_complained()
 
 
+@pytest.mark.cell(2, seconds=10)
+async def test_a_member_that_left_and_runs_the_old_release_now_answers_before_it_joins():
+    async with AsyncExitStack() as stack:
+        pool = Pool(stack, SECOND)
+        for number in (1, 2):
+            await pool.start(number, old=False)
+        await pool.all_see_all()
+        asker, before = pool.nodes.values()
+        await before.call("leave")
+        await before.ended(START_SECONDS)
+        await asker.saw("left", SPREAD, name="n2")
+        await stack.enter_async_context(Node("n2", pool.network.host(2), release=SECOND, seeds=[]))
+        assert await asker.call("request", name="n2", payload="old?") == "old?"
+
+
 async def is_heard(sender, listeners):
     """Publishes once `sender` knows of all listeners."""
 

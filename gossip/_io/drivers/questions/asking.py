@@ -19,8 +19,12 @@ from gossip.members import decode_name, encode_name
 CLOCK_DRIFT = 1.01
 """How much faster than ours the clock of a member may run."""
 
-NO_ROOM = ("try again", "connection reset by peer", "broken pipe", "knows no questions")
-"""How the errors end that a stream gets from a node with too many streams."""
+GONE = (2, 3)
+"""The states of a `MemberRow` that has failed or left."""
+
+CUT_OFF = ("connection reset by peer", "broken pipe", "knows no questions")
+"""How the errors end that a stream gets from a node with too many streams. A Go member or an older
+release that has taken the node's place gives them, too."""
 
 
 @dataclass(slots=True)
@@ -28,7 +32,7 @@ class _Peer:
     """One process of a member that this node asks."""
 
     process: int  # its run, as the pool knows it
-    address: object
+    address: tuple[bytes, int]
     run: int  # its run for questions: the same, until it names another one
     proof: int = 0
     idle: list[tuple[int, bytes]] = field(default_factory=list)  # run and line
@@ -90,21 +94,18 @@ class Asking:
                 call.reply.exception()  # its task may have ended with a simulated process
 
     def _peer(self, name: bytes) -> _Peer | None:
-        """None if the member takes no questions in packets."""
+        """None if the member takes no questions in packets. Also if it has failed or left: an older
+        release may run at its address by now."""
         core = self._host.core
-        process = core.run_of(name)
-        if not process or not core.can(name, "packet_requests"):
+        row, process = core.member(name), core.run_of(name)
+        if row is None or row[5] in GONE or not process or not core.can(name, "packet_requests"):
             return None
         peer = self._peers.get(name)
         if peer is None or peer.process != process:
-            peer = self._peers[name] = _Peer(process, self._address_of(name), process)
+            peer = self._peers[name] = _Peer(process, row[1:3], process)
             if len(self._peers) > bounds.ASKED_MEMBERS_MAX:
                 del self._peers[next(iter(self._peers))]
         return peer
-
-    def _address_of(self, name: bytes) -> object:
-        row = self._host.core.member(name)
-        return row and row[1:3]
 
     def _line_to(self, peer: _Peer) -> tuple[int, bytes]:
         while peer.idle:
@@ -184,16 +185,17 @@ class Asking:
         call.reply.set_result(read(data) or call.question._replace(kind=Kind.ANSWER, payload=data))
 
     def _lacked_room(self, call: _Call, error: RequestError) -> bool:
-        """A Go member or an older release that has taken the member's place gives such errors,
-        too."""
-        return str(error).endswith(NO_ROOM) and self._peer(call.name) is not None
+        if str(error).endswith(CUT_OFF):
+            return self._peer(call.name) is not None
+        return str(error).endswith("try again")
 
     def _check_unhandled(self, name: bytes, peer: _Peer, reply: Note, began: float) -> None:
         """The member does not know the question. Raises unless nobody can have handled it: that is
         so if the member remembers every question that came to its address since this was sent."""
         peer.run = int.from_bytes(reply.payload[:4])
         age, asked = reply.micros / 1e6, time.monotonic() - began
-        if age <= asked * CLOCK_DRIFT or self._address_of(name) != peer.address:
+        row = self._host.core.member(name)
+        if age <= asked * CLOCK_DRIFT or row is None or row[1:3] != peer.address:
             raise RequestError(
                 f"{printable(decode_name(name))} was restarted meanwhile, or no longer has the "
                 "answer: the request may have been handled"

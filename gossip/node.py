@@ -154,8 +154,16 @@ class Node(Memberlist):
     async def close(self) -> None:
         """Stops at once, without leaving: the other members will mark this node as failed.
 
+        If a member has yet to fetch a reply of this node, it first gets up to a second for that.
         Does nothing if the node is closed already.
         """
+        try:
+            if self._driver is not None:
+                await self._serf.answering.fetched()
+        finally:
+            await self._close_now()
+
+    async def _close_now(self) -> None:
         try:
             await super().close()
         finally:

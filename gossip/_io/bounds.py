@@ -108,6 +108,9 @@ LINES_MAX: Final = 8192
 KEPT_ANSWERS_BYTES: Final = 128 << 20
 """Bytes of answers that are too large for a packet, and wait until their askers fetch them."""
 
+FETCH_AT_CLOSE_SECONDS: Final = 1.0
+"""How long a closing node waits until those answers are fetched."""
+
 JOINS_AT_ONCE: Final = 8
 """Addresses called at the same time during one join."""
 

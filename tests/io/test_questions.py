@@ -209,3 +209,25 @@ async def test_a_request_takes_the_timeouts_that_other_calls_take() -> None:
         request = asyncio.create_task(b.request("a", b"?", timeout=math.inf))
         await (await next_of(events, gossip.MessageReceived)).reply(b"!")
         assert await request == b"!"
+
+
+@pytest.mark.parametrize("size", [1, 500, 3000])
+async def test_an_answer_arrives_although_the_node_is_closed_right_after_it(size: int) -> None:
+    async with serf_node("a") as a, serf_node("b", a) as b:
+        events = a.events(gossip.MessageReceived, snapshot=False)
+        await a.wait_for(2, timeout=20)
+        request = asyncio.create_task(b.request("a", b"stop", timeout=20))
+        (await events.get(timeout=20)).reply(bytes(size))
+        await a.close()
+        assert await request == bytes(size)
+
+
+async def test_a_node_asks_itself() -> None:
+    async with serf_node("a") as a:
+        events = a.events(gossip.MessageReceived, snapshot=False)
+        for payload in (b"\xf7" + bytes(60), b"\xf7\x03" + bytes(5000)):  # begin like our packets
+            request = asyncio.create_task(a.request("a", payload, timeout=20))
+            event = await events.get(timeout=20)
+            assert (event.payload, event.member) == (payload, "a")
+            event.reply(payload)
+            assert await request == payload

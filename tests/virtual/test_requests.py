@@ -1,6 +1,7 @@
 """`Node.request` by packets: each question is handled at most once, whatever happens."""
 
 import asyncio
+import contextlib
 import random
 import time
 from collections import Counter
@@ -12,7 +13,7 @@ import gossip.sim
 from gossip._io import bounds
 from gossip._io.drivers.questions import notes
 from gossip._io.drivers.questions.notes import Kind, Note
-from tests.virtual.programs import pool
+from tests.virtual.programs import member, pool
 
 DELAY = 0.001
 
@@ -225,7 +226,7 @@ async def test_a_question_that_was_forgotten_is_not_handled_again(world, monkeyp
     with pytest.raises(gossip.RequestError, match="no longer has the answer"):
         await first
     there.again()
-    assert len(there.layer._answering._lines) <= 4
+    assert len(there.layer.answering._lines) <= 4
     there.streams = 0
     assert await asker.node.request("web-1", question("later")) == b"later"
     assert there.streams == 0
@@ -248,7 +249,7 @@ async def test_large_answers_that_nobody_fetches_are_bounded_and_expire(world, m
     monkeypatch.setattr(bounds, "KEPT_ANSWERS_BYTES", 25_000)
     asker, asked, handled = await two(world)
     Tap(asker).loses = True
-    answering = asked.node._serf._answering
+    answering = asked.node._serf.answering
     requests = [asker.node.request("web-1", question(n, size=10_000)) for n in range(3)]
     answers = await asyncio.gather(*requests, return_exceptions=True)
     assert Counter(map(type, answers)) == {bytes: 2, gossip.RequestError: 1}
@@ -261,6 +262,26 @@ async def test_large_answers_that_nobody_fetches_are_bounded_and_expire(world, m
     assert answering._large_bytes > 10_000
     await asyncio.gather(request, asyncio.sleep(20), return_exceptions=True)
     assert answering._large_bytes == 0
+
+
+@pytest.mark.parametrize("patience", [0.1, 60], ids=["cancelled", "awaited"])
+@gossip.sim.test(seeds=1)
+async def test_a_node_closes_although_an_answer_is_never_fetched(world, patience):
+    asked = await world.run(member, "web-0")
+    async with gossip.Node("web-1", seeds=["web-0"]) as node:
+        events = node.events(gossip.MessageReceived, snapshot=False)
+        await world.until(lambda: len(asked.node.alive()) == 2)
+        request = asyncio.create_task(asked.node.request("web-1", b"?", timeout=60))
+        event = await events.get()
+        world.crash(asked)
+        event.reply(bytes(5000))
+        began = world.now
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(node.close(), patience)
+        assert world.now - began == pytest.approx(min(patience, 1), abs=0.01)
+        with pytest.raises(gossip.ClosedError):
+            node.members()
+    await asyncio.gather(request, return_exceptions=True)
 
 
 @gossip.sim.test(seeds=1)

@@ -111,7 +111,7 @@ class SerfLayer(Layer[Query]):
 
                 self._file = StateFile(Path(self.config.state_path), self.records, host)
         self.answers = InternalQueries(host, self)
-        self.asking, self._answering = Asking(host), Answering(host)
+        self.asking, self.answering = Asking(host), Answering(host)
         if self.config.snapshot_path is not None:
             self.recorder = Recorder(
                 Path(self.config.snapshot_path),
@@ -131,7 +131,7 @@ class SerfLayer(Layer[Query]):
 
     def started(self) -> None:
         """The core runs."""
-        self._answering.start()
+        self.answering.start()
         if self._file is not None:
             self._file.start()
         if self.recorder is not None:
@@ -143,7 +143,7 @@ class SerfLayer(Layer[Query]):
         """Called after the core has stopped."""
         await close_all(
             self.asking.close,
-            self._answering.close,
+            self.answering.close,
             self.coalescer.close,
             *(() if self._running is None else (self._running.wake,)),
             self._asked.end_all,
@@ -176,7 +176,7 @@ class SerfLayer(Layer[Query]):
             return super().take(told)
         _, _, ip, port, reliable, sender, stream = told
         if note.kind == notes.Kind.QUESTION or (note.kind == notes.Kind.CANCEL and not reliable):
-            self._answering.hear(note, ip or b"", port, sender, stream)
+            self.answering.hear(note, ip or b"", port, sender, stream)
         elif note.kind in notes.REPLIES and not reliable:
             self.asking.hear(note)
         else:

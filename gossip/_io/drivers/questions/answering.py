@@ -7,6 +7,7 @@ import asyncio
 import os
 import time
 from collections import OrderedDict
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -50,8 +51,9 @@ class Answering:
         self._secret = int.from_bytes(os.urandom(8))
         self._lines: OrderedDict[tuple[int, bytes], _Question] = OrderedDict()
         self._streamless: set[_Question] = set()  # open ones; the core limits those with a stream
-        self._large: dict[_Question, asyncio.TimerHandle] = {}
+        self._large: dict[_Question, asyncio.TimerHandle] = {}  # answers that wait to be fetched
         self._large_bytes = 0
+        self._all_fetched = asyncio.Event()
 
     def start(self) -> None:
         """The core runs."""
@@ -83,6 +85,13 @@ class Answering:
             self._repeated(last, stream)
         elif stream:
             self._write(stream, None)
+
+    async def fetched(self) -> None:
+        """Gives askers a moment to fetch their answers: a program may close right after a reply."""
+        if self._large and not self._host.closed and asyncio.get_running_loop() is self._host.loop:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(bounds.FETCH_AT_CLOSE_SECONDS):
+                    await self._all_fetched.wait()
 
     def close(self) -> None:
         for question in list(self._large):
@@ -158,11 +167,10 @@ class Answering:
         if question.stream or question.asker is None or left < 0:
             return written
         question.kept = data
-        if not fits:
-            self._keep_large(question, left)
         if fits and (question.proven or len(data) <= bounds.UNPROVEN_ANSWER_BYTES):
             kind = Kind.ANSWER
         else:
+            self._keep_large(question, left)
             kind, data = Kind.FETCH, b""
         # Only these packets carry the proof: on a stream, whoever forged the address would get it.
         note = Note(kind, question.run, question.line, question.number, question.proof, 0, data)
@@ -172,6 +180,7 @@ class Answering:
     def _keep_large(self, question: _Question, seconds: float) -> None:
         self._large[question] = self._host.loop.call_later(seconds, self._end, question)
         self._large_bytes += len(question.kept or b"")
+        self._all_fetched.clear()
         while self._large_bytes > bounds.KEPT_ANSWERS_BYTES:
             self._end(next(iter(self._large)))
 
@@ -181,6 +190,8 @@ class Answering:
         if question in self._large:
             self._large.pop(question).cancel()
             self._large_bytes -= len(question.kept or b"")
+            if not self._large:
+                self._all_fetched.set()
         question.open, question.kept = False, None
 
     def _unknown(self, question: _Question, age: float) -> Note:

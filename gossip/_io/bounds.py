@@ -93,17 +93,17 @@ MISSES_MAX: Final = 3
 TCP_ONLY_SECONDS: Final = 10.0
 """After this many questions in a row that needed TCP, a member is asked over TCP for this long."""
 
-LINES_PER_MEMBER: Final = 64
+SLOTS_PER_MEMBER: Final = 64
 """Questions by packet that wait for one member; further ones go over TCP."""
 
 ASKED_MEMBERS_MAX: Final = 4096
-"""Members for which an asker remembers its lines."""
+"""Members for which an asker remembers its slots."""
 
 PACKET_QUESTIONS_MAX: Final = 64
 """Questions of others that wait for an answer by packet; further ones are sent to TCP."""
 
-LINES_MAX: Final = 8192
-"""Lines of others whose last question and answer a node keeps."""
+SLOTS_MAX: Final = 8192
+"""Slots of askers whose last question and answer a node keeps."""
 
 KEPT_ANSWERS_BYTES: Final = 128 << 20
 """Bytes of answers that are too large for a packet, and wait until their askers fetch them."""

@@ -124,7 +124,7 @@ def test_what_only_nodes_send_is_explained() -> None:
         ),
         f"f701{7:08x}{'ab' * 12}{5:016x}{0:016x}{1000:016x}f06869": (
             "question",
-            {"Run": 7, "Line": {"$hex": "ab" * 12}, "Number": 5, "Micros": 1000}
+            {"Run": 7, "Slot": {"$hex": "ab" * 12}, "Number": 5, "Micros": 1000}
             | {"Payload": {"$hex": "f06869"}},
         ),
     }

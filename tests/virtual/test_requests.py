@@ -215,7 +215,7 @@ async def test_an_asker_that_is_restarted_gets_no_answer_of_its_former_run(world
 
 @gossip.sim.test(seeds=1)
 async def test_a_question_that_was_forgotten_is_not_handled_again(world, monkeypatch):
-    monkeypatch.setattr(bounds, "LINES_MAX", 4)
+    monkeypatch.setattr(bounds, "SLOTS_MAX", 4)
     asker, asked, handled = await two(world)
     here, there = Tap(asker), Tap(asked)
     here.loses = True
@@ -226,7 +226,7 @@ async def test_a_question_that_was_forgotten_is_not_handled_again(world, monkeyp
     with pytest.raises(gossip.RequestError, match="no longer has the answer"):
         await first
     there.again()
-    assert len(there.layer.answering._lines) <= 4
+    assert len(there.layer.answering._slots) <= 4
     there.streams = 0
     assert await asker.node.request("web-1", question("later")) == b"later"
     assert there.streams == 0
@@ -234,8 +234,8 @@ async def test_a_question_that_was_forgotten_is_not_handled_again(world, monkeyp
 
 
 @gossip.sim.test(seeds=1)
-async def test_requests_that_are_under_way_succeed_when_old_lines_are_forgotten(world, monkeypatch):
-    monkeypatch.setattr(bounds, "LINES_MAX", 8)
+async def test_requests_that_are_under_way_succeed_when_old_slots_are_forgotten(world, monkeypatch):
+    monkeypatch.setattr(bounds, "SLOTS_MAX", 8)
     asked, *askers = await pool(world, 3, server, handled := Counter())
     for asker in askers:
         keys = [f"{asker.name}-{n}" for n in range(7)]
@@ -318,11 +318,11 @@ async def test_any_bytes_after_the_mark_harm_nobody(world):
     hosts = await pool(world, 2)
     node, events = hosts[0].node, hosts[1].node.events(gossip.MessageReceived, snapshot=False)
     core = node._started().core
-    run, line = core.run_of(b"web-1"), core.run_of(b"web-0").to_bytes(4) + bytes(8)
+    run, slot = core.run_of(b"web-1"), core.run_of(b"web-0").to_bytes(4) + bytes(8)
     for number in range(2000):
         payload = random.choice([b"", b"\xf0", b"\xf1"]) + random.randbytes(random.randrange(3))
         kind, micros = random.randrange(8), random.choice([0, 1000, 2**64 - 1])
-        data = bytearray(Note(kind, run, line, number, 0, micros, payload).encoded())
+        data = bytearray(Note(kind, run, slot, number, 0, micros, payload).encoded())
         data[random.randrange(1, len(data))] ^= random.choice([0, 1, 255])
         data = bytes(data[: random.choice([None, random.randrange(1, len(data))])])
         if number % 10:

@@ -35,7 +35,7 @@ def _add_meaning(message: dict[str, Any]) -> None:
 def _note_dict(note: notes.Note) -> dict[str, Any]:
     body = {
         "Run": note.run,
-        "Line": {"$hex": note.line.hex()},
+        "Slot": {"$hex": note.slot.hex()},
         "Number": note.number,
         "Micros": note.micros,
         "Payload": {"$hex": note.payload.hex()},

@@ -25,10 +25,10 @@ from gossip.members import Address, decode_name, encode_name
 
 @dataclass(slots=True, eq=False)
 class _Question:
-    """The last question of a line."""
+    """The last question of a slot."""
 
     run: int
-    line: bytes
+    slot: bytes
     number: int
     asker: bytes | None
     stream: int  # on which the asker waits; 0: it waits for a packet
@@ -49,7 +49,7 @@ class Answering:
         # Of the questions that came to this port since then, none is forgotten.
         self._since = time.monotonic()
         self._secret = int.from_bytes(os.urandom(8))
-        self._lines: OrderedDict[tuple[int, bytes], _Question] = OrderedDict()
+        self._slots: OrderedDict[tuple[int, bytes], _Question] = OrderedDict()
         self._streamless: set[_Question] = set()  # open ones; the core limits those with a stream
         self._large: dict[_Question, asyncio.TimerHandle] = {}  # answers that wait to be fetched
         self._large_bytes = 0
@@ -62,10 +62,10 @@ class Answering:
     def hear(self, note: Note, ip: bytes, port: int, asker: bytes | None, stream: int) -> None:
         """A question came, on that stream or in a packet if it is 0; or its cancellation."""
         if not stream and (
-            asker is None or self._host.core.run_of(asker) != int.from_bytes(note.line[:4])
+            asker is None or self._host.core.run_of(asker) != int.from_bytes(note.slot[:4])
         ):
             return  # the address does not show who asks; the repetition has the name
-        last = self._lines.get((note.run, note.line))
+        last = self._slots.get((note.run, note.slot))
         if note.kind == Kind.CANCEL:
             if last is not None and last.number == note.number:
                 self._end(last)
@@ -74,7 +74,7 @@ class Answering:
             proven, now = note.proof == proof, time.monotonic()
             ends = now + min(note.micros / 1e6, HOUR)
             question = _Question(
-                note.run, note.line, note.number, asker, stream, proof, proven, now, ends
+                note.run, note.slot, note.number, asker, stream, proof, proven, now, ends
             )
             if last is None and note.run != self._run:
                 self._tell(question, self._unknown(question, now - self._since))
@@ -96,19 +96,19 @@ class Answering:
     def close(self) -> None:
         for question in list(self._large):
             self._end(question)
-        self._lines.clear()
+        self._slots.clear()
 
     def _remember(self, question: _Question, last: _Question | None) -> None:
-        key = question.run, question.line
-        self._lines[key] = question
+        key = question.run, question.slot
+        self._slots[key] = question
         if last is not None:
             self._end(last)
-            self._lines.move_to_end(key)
-        elif len(self._lines) > bounds.LINES_MAX:
-            # A late copy of a forgotten question must not look new. So new lines need another run
-            # from now on. Half of the lines go, to make that rare.
-            for _ in range(bounds.LINES_MAX // 2):
-                _, oldest = self._lines.popitem(last=False)
+            self._slots.move_to_end(key)
+        elif len(self._slots) > bounds.SLOTS_MAX:
+            # A late copy of a forgotten question must not look new. So new slots need another run
+            # from now on. Half of the slots go, to make that rare.
+            for _ in range(bounds.SLOTS_MAX // 2):
+                _, oldest = self._slots.popitem(last=False)
                 self._since = oldest.heard
                 if not oldest.open:  # an open one may still be answered
                     self._end(oldest)
@@ -119,7 +119,7 @@ class Answering:
         room = question.stream or self._has_room()
         if found is None or not room or not self._host.hub.wants(MessageReceived):
             # The asker then asks over TCP, where it gets its turn or learns the reason.
-            declined = Note(Kind.DECLINED, question.run, question.line, question.number)
+            declined = Note(Kind.DECLINED, question.run, question.slot, question.number)
             question.kept = declined.encoded()
             self._tell(question, declined)
             return
@@ -173,7 +173,7 @@ class Answering:
             self._keep_large(question, left)
             kind, data = Kind.FETCH, b""
         # Only these packets carry the proof: on a stream, whoever forged the address would get it.
-        note = Note(kind, question.run, question.line, question.number, question.proof, 0, data)
+        note = Note(kind, question.run, question.slot, question.number, question.proof, 0, data)
         core.post(question.asker, note.encoded(), now)
         return True
 
@@ -196,7 +196,7 @@ class Answering:
 
     def _unknown(self, question: _Question, age: float) -> Note:
         micros, run = int(age * 1e6), self._run.to_bytes(4)
-        return Note(Kind.UNKNOWN, question.run, question.line, question.number, 0, micros, run)
+        return Note(Kind.UNKNOWN, question.run, question.slot, question.number, 0, micros, run)
 
     def _tell(self, question: _Question, note: Note) -> None:
         """Replies while the driver hands on events."""

@@ -35,7 +35,7 @@ class _Peer:
     address: tuple[bytes, int]
     run: int  # its run for questions: the same, until it names another one
     proof: int = 0
-    idle: list[tuple[int, bytes]] = field(default_factory=list)  # run and line
+    idle: list[tuple[int, bytes]] = field(default_factory=list)  # run and slot
     busy: int = 0
     misses: int = 0  # questions in a row that ended over TCP
     paused_until: float = 0.0
@@ -69,7 +69,7 @@ class Asking:
         peer = self._peer(name) if fits_packet(self._host.core, message) else None
         if (
             peer is None
-            or peer.busy >= bounds.LINES_PER_MEMBER
+            or peer.busy >= bounds.SLOTS_PER_MEMBER
             or peer.paused_until > time.monotonic()
         ):
             return self._host.question(name, message, wait)
@@ -77,7 +77,7 @@ class Asking:
 
     def hear(self, note: Note) -> None:
         """A reply came in a packet."""
-        call = self._calls.get((note.line, note.number))
+        call = self._calls.get((note.slot, note.number))
         if call is None or call.reply.done():
             return
         call.peer.proof = note.proof or call.peer.proof
@@ -107,11 +107,11 @@ class Asking:
                 del self._peers[next(iter(self._peers))]
         return peer
 
-    def _line_to(self, peer: _Peer) -> tuple[int, bytes]:
+    def _slot_for(self, peer: _Peer) -> tuple[int, bytes]:
         while peer.idle:
-            run, line = peer.idle.pop()
+            run, slot = peer.idle.pop()
             if run == peer.run:
-                return run, line
+                return run, slot
         own = self._host.core.run_of(encode_name(self._host.name))
         return peer.run, own.to_bytes(4) + os.urandom(8)
 
@@ -126,11 +126,11 @@ class Asking:
         return await self._host.question(name, message, began + wait - time.monotonic())
 
     async def _exchange(self, name: bytes, peer: _Peer, message: bytes, ends: float) -> Note:
-        loop, (run, line) = self._host.loop, self._line_to(peer)
+        loop, (run, slot) = self._host.loop, self._slot_for(peer)
         self._number = number = self._number + 1
         micros = max(0, round((ends - time.monotonic()) * 1e6))
-        question = Note(Kind.QUESTION, run, line, number, peer.proof, micros, message)
-        call = self._calls[line, number] = _Call(name, peer, question, ends, loop.create_future())
+        question = Note(Kind.QUESTION, run, slot, number, peer.proof, micros, message)
+        call = self._calls[slot, number] = _Call(name, peer, question, ends, loop.create_future())
         peer.busy += 1
         try:
             self._send(name, question)  # its pump can already bring the reply
@@ -139,12 +139,12 @@ class Asking:
             return await call.reply
         except (asyncio.CancelledError, RequestError, TimeoutExpired):
             if not self._host.closed:
-                self._send(name, Note(Kind.CANCEL, run, line, number))
+                self._send(name, Note(Kind.CANCEL, run, slot, number))
             raise
         finally:
-            del self._calls[line, number]
+            del self._calls[slot, number]
             peer.busy -= 1
-            peer.idle.append((run, line))
+            peer.idle.append((run, slot))
             if call.timer is not None:
                 call.timer.cancel()
             if call.stream is not None:

@@ -34,7 +34,7 @@ class Note(NamedTuple):
     Attributes:
         kind: a `Kind`; others are ignored.
         run: the run of the receiver that the question is meant for.
-        line: the asker's own run in 4 bytes, and 8 random ones. A line carries one question at a
+        slot: the asker's own run in 4 bytes, and 8 random ones. A slot has one question at a
             time, so the receiver only has to remember the last one.
         number: rises with each question of the asker.
         proof: the receiver sends it to the asker's address, and later questions show it.
@@ -45,7 +45,7 @@ class Note(NamedTuple):
 
     kind: int
     run: int
-    line: bytes
+    slot: bytes
     number: int
     proof: int = 0
     micros: int = 0

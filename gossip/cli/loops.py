@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
@@ -20,4 +21,13 @@ def _fastest() -> asyncio.AbstractEventLoop:
         import uvloop
     except ImportError:
         return asyncio.new_event_loop()
+    _fill_standard_descriptors()
     return uvloop.new_event_loop()
+
+
+def _fill_standard_descriptors() -> None:
+    """Opens /dev/null for those that the parent has closed. libuv would get their numbers for its
+    own files, and abort the process when it closes one."""
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= 2:
+        pass
+    os.close(descriptor)

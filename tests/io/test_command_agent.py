@@ -143,6 +143,15 @@ async def test_it_takes_uvloop_if_it_can_and_waits_for_the_reader_of_its_output(
         assert await a.end() == (0, f"{loop} True\n")
 
 
+def test_an_agent_that_was_started_without_standard_input_ends_with_exit_code_0() -> None:
+    async def scenario() -> None:
+        async with agent("--name", "a", begin=("sh", "-c", 'exec "$0" "$@" <&-', *PROGRAM)) as a:
+            a.signal(signal.SIGTERM)
+            assert await a.end() == (0, "")
+
+    asyncio.run(scenario())
+
+
 def test_a_hangup_that_nohup_has_ignored_stays_ignored() -> None:
     async def scenario() -> None:
         ignoring = ("sh", "-c", 'trap \'\' HUP; exec "$0" "$@"', *PROGRAM)

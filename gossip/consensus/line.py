@@ -85,7 +85,8 @@ class Line:
             raise Fault("argument", f"a request has at most {FRAME_MAX} bytes, not {len(data)}")
         self._waiting[number] = answer
         try:
-            self._writer.write(len(data).to_bytes(4, "big") + data)
+            if not self._writer.is_closing():  # else uvloop raises; `_end` is about to answer
+                self._writer.write(len(data).to_bytes(4, "big") + data)
             return await answer
         finally:
             self._waiting.pop(number, None)

@@ -10,10 +10,12 @@ import sys
 import threading
 
 import pytest
+import uvloop
 
 import gossip
 import gossip.consensus
 from gossip.consensus import engine
+from gossip.consensus.line import Line, LineEnded
 
 PATIENCE = 60.0
 
@@ -94,6 +96,23 @@ def test_who_still_asks_when_the_group_is_closed_does_not_wait_for_ever(
                     await asked
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
+def test_all_who_ask_an_engine_that_has_just_died_learn_that_it_is_gone(run) -> None:
+    async def ask(line: Line, turns: int) -> None:
+        for _ in range(turns):  # the line needs some turns of the loop to notice
+            await asyncio.sleep(0)
+        await line.ask("get", {})
+
+    async def main() -> list[object]:
+        line, (ours, its) = Line(print), socket.socketpair()
+        await line.open(ours)
+        asyncio.get_running_loop().call_soon(its.close)
+        asked = (ask(line, turns) for turns in range(5))
+        return await asyncio.gather(*asked, return_exceptions=True)
+
+    assert [type(each) for each in run(main())] == [LineEnded] * 5
 
 
 def test_a_name_in_the_engines_log_makes_no_line_of_its_own(tmp_path, monkeypatch, caplog) -> None:

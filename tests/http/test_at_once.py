@@ -253,11 +253,22 @@ def instance(id: str, port: int = 80) -> Instance:
 def test_only_an_instance_that_has_changed_is_encoded_again(shape) -> None:
     count = []
     kept = encodings.Encodings(lambda found: count.append(1) or encoded(found))
-    for index, port in enumerate((80, 80, 81)):
-        found = [instance("a"), instance("b", port)]
+    a, b = instance("a"), instance("b")
+    for index, found in enumerate(([a, b], [a, b], [a, instance("b", 81)])):
         wanted = encoded([shape(each, "dc1", index) for each in found])
         assert kept.listed(found, shape, "dc1", index) == wanted
     assert len(count) == 3
+
+
+async def test_a_service_that_comes_back_with_true_for_1_has_new_json() -> None:
+    async with server("a") as a:
+        for value in (1, True):
+            proxy = {"DestinationServiceName": "db", "Config": {"a": value}}
+            await ask(a.address, "agent/service/register", WEB | {"Kind": "connect-proxy", "Proxy": proxy})
+            async with talk(a.address) as say:
+                [found] = json.loads((await say(get(a.address, "catalog/service/web")))[1])
+            assert repr(found["ServiceProxy"]["Config"]["a"]) == repr(value)
+            await a.services.deregister("web")
 
 
 def test_no_service_can_have_what_stands_for_the_index() -> None:

@@ -40,7 +40,8 @@ class Encodings:
     def _pieces(self, instance: Instance, shape: Shape, datacenter: str) -> list[bytes]:
         key = shape, datacenter, instance.host.name, instance.service.id
         known = self._known.get(key)
-        if known is not None and known[0] == instance:
+        # The catalogue keeps an instance until it changes. Equal is not enough: 1 == True.
+        if known is not None and known[0] is instance:
             return known[1]
         text = self._encode(shape(instance, datacenter, _NO_INDEX))
         pieces, size = text.split(_PLACE), len(text) + OVERHEAD_BYTES

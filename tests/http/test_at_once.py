@@ -264,7 +264,9 @@ async def test_a_service_that_comes_back_with_true_for_1_has_new_json() -> None:
     async with server("a") as a:
         for value in (1, True):
             proxy = {"DestinationServiceName": "db", "Config": {"a": value}}
-            await ask(a.address, "agent/service/register", WEB | {"Kind": "connect-proxy", "Proxy": proxy})
+            await ask(
+                a.address, "agent/service/register", WEB | {"Kind": "connect-proxy", "Proxy": proxy}
+            )
             async with talk(a.address) as say:
                 [found] = json.loads((await say(get(a.address, "catalog/service/web")))[1])
             assert repr(found["ServiceProxy"]["Config"]["a"]) == repr(value)

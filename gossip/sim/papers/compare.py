@@ -23,8 +23,9 @@ LEGEND = (
     f"runs.\nThe mark {YES} means that our result is within {{band}} of the published result.\n"
     f"The mark {BY_INTERVAL} means that our result is outside this tolerance, but part of its "
     "confidence interval is inside.\n"
-    f"A count of fewer than {FEW} events is too noisy for a tolerance, so it gets {BY_INTERVAL} if "
-    "its confidence interval contains the published result.\n"
+    f"Counts below {FEW} vary too much by chance to be compared in that way.\n"
+    f"We give such a count the mark {BY_INTERVAL} if its confidence interval contains the "
+    "published result.\n"
     f"The mark {NO} means that our result disagrees with the published result."
 )
 
@@ -107,7 +108,8 @@ class Order:
         return (
             f"We compared the {rows} two at a time, and in {right} of the {self.pairs} pairs "
             "our results are in the same order as the paper's. "
-            f"Reversed pairs: {'; '.join(self.reversed)}. {overlap}"
+            f"The order is reversed for {', '.join(f'({pair})' for pair in self.reversed)}. "
+            f"{overlap}"
         )
 
 

@@ -186,6 +186,7 @@ cdef class Scratch:
     cdef parsed_packet_t* opened
     cdef pack_t* pack
     cdef large_t* large
+    cdef lock_t* lock                # of all cores that share this
 
 cdef class Swim:
     cdef swim_t* swim
@@ -196,11 +197,13 @@ cdef class Swim:
     cdef object _ring                # keeps alive what the envelope points to
     cdef readonly bint needs_gil     # to seal or to open is to call Python
     cdef uint64_t made_in            # the process; see lock.pxi
+    cdef uint64_t runs               # 1 from `start` to `shutdown`; read without the lock
     cdef bint is_foreign(self) noexcept
     cdef int _check_arguments(self, bytes name, bytes address, bytes meta, bytes label) except -1
     cdef int _fill_envelope(self, bytes label) except -1
     cdef int _fill_networks(self, cidrs) except -1
     cdef lock_t* lock                # NULL: one thread alone comes here
+    cdef bint _borrows_lock(self) noexcept
     cdef swim_t* _hold(self) except NULL
     cdef swim_t* _at(self, int64_t now) except NULL
     cdef void _let_go(self) noexcept

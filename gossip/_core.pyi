@@ -109,6 +109,10 @@ def heaviest(key: bytes, seeds: bytes) -> int:
     """Which of the seeds, 8 bytes each, gives a key of 4 to 64 bytes the highest XXH3-64; of equals
     the first."""
 
+def uncount(*objects: object) -> None:
+    """On free-threaded Python, threads use these objects from now on without counting their
+    references, and only the garbage collector frees them. Does nothing on other Pythons."""
+
 def hash_name(seed: int, name: bytes) -> int: ...
 def push_pull_scale_ns(interval_ns: int, n: int) -> int: ...
 def retransmit_limit(mult: int, n: int) -> int: ...
@@ -218,8 +222,13 @@ STAT_NAMES: tuple[str, ...]
 
 @final
 class Scratch:
-    """Memory that a core needs only during a call, more than a megabyte. Cores of one thread may
-    share one, if you take their datagrams (`transmits`) after each call."""
+    """Memory that a core needs only during a call, more than a megabyte. Cores may share one, if
+    you take their datagrams (`transmits`) after each call. They then share its lock."""
+
+    def __enter__(self) -> None:
+        """Keeps other threads out of these cores. This thread may call them."""
+
+    def __exit__(self, kind: object, error: object, trace: object) -> None: ...
 
 @final
 class Swim:

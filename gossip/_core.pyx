@@ -126,6 +126,7 @@ include "core/shell/serf_views.pxi"     # Python objects from the Serf layer
 include "core/shell/messages.pxi"       # messages that only nodes know, as dictionaries
 include "core/shell/views.pxi"          # Python objects from rows, events and commands
 include "core/shell/lock.pxi"           # the lock of a core that a worker thread shares
+include "core/shell/references.pxi"     # objects that many threads use at once
 include "core/shell/making.pxi"         # how a Swim is built and freed
 include "core/shell/swim.pxi"           # the class Swim
 include "core/shell/serf.pxi"           # the class Serf

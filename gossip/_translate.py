@@ -176,7 +176,8 @@ def members_of(
     again and again, which takes longer than everything else in a large pool.
     """
     collects = gc.isenabled()
-    gc.disable()
+    if collects:  # else another thread may be about to turn it on, and it would stay off for ever
+        gc.disable()
     try:
         return [member_of(row) for row in rows]
     finally:

@@ -59,6 +59,11 @@ cdef extern from "<sys/socket.h>" nogil:
     int AF_INET, AF_INET6, AF_UNIX, SOCK_DGRAM, MSG_DONTWAIT, MSG_NOSIGNAL
 
 cdef extern from "<pthread.h>" nogil:
+    ctypedef struct pthread_mutex_t:
+        pass
+    int pthread_mutex_init(pthread_mutex_t* mutex, void* attributes)
+    int pthread_mutex_lock(pthread_mutex_t* mutex)
+    int pthread_mutex_unlock(pthread_mutex_t* mutex)
     int pthread_atfork(void (*prepare)() noexcept nogil, void (*parent)() noexcept nogil,
                        void (*child)() noexcept nogil)
 
@@ -499,6 +504,16 @@ cdef struct port_t:
     port_t* next
 
 cdef port_t* ports = NULL
+cdef pthread_mutex_t ports_lock     # also held during a fork, so that the child gets a whole list
+pthread_mutex_init(&ports_lock, NULL)
+
+
+cdef void lock_ports() noexcept nogil:
+    pthread_mutex_lock(&ports_lock)
+
+
+cdef void unlock_ports() noexcept nogil:
+    pthread_mutex_unlock(&ports_lock)
 
 
 cdef unsigned long inode_of(int fd) noexcept nogil:
@@ -520,22 +535,27 @@ cdef void forked_child() noexcept nogil:
             fcntl(port.fd, F_SETFD, FD_CLOEXEC)
             fcntl(port.fd, F_SETFL, O_NONBLOCK)
         port = port.next
+    unlock_ports()
 
 
-pthread_atfork(NULL, NULL, forked_child)
+pthread_atfork(lock_ports, unlock_ports, forked_child)
 
 
 def keep_from_children(int fd):
     """No child that is forked from now on has this socket."""
     global ports
-    cdef port_t* port = ports
-    while port != NULL and inode_of(port.fd) == port.inode:
-        port = port.next
-    if port != NULL:            # of a closed socket
-        port.fd, port.inode = fd, inode_of(fd)
-        return
-    port = <port_t*>malloc(sizeof(port_t))
-    if port == NULL:
+    cdef port_t* spare = <port_t*>malloc(sizeof(port_t))    # not with the lock: a fork locks malloc
+    cdef port_t* port
+    if spare == NULL:
         raise MemoryError
-    port.fd, port.inode, port.next = fd, inode_of(fd), ports
-    ports = port
+    lock_ports()
+    port = ports
+    while port != NULL and inode_of(port.fd) == port.inode:  # until the entry of a closed socket
+        port = port.next
+    if port == NULL:
+        spare.next = ports
+        ports = port = spare
+    port.fd, port.inode = fd, inode_of(fd)
+    unlock_ports()
+    if port != spare:
+        free(spare)

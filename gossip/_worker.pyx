@@ -69,7 +69,7 @@ cdef class Worker:
         self.to_thread.hear = self.to_thread.ring = -1
         self.endpoint = endpoint
         self.core = endpoint.core
-        if self.core.lock == NULL:
+        if self.core.lock == NULL or self.core._borrows_lock():
             raise ValueError("the core is not shared")
         self.sleeps_until = INT64_MAX
         self.patience_ns = patience_ns

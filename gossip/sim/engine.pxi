@@ -1,5 +1,8 @@
 # engine.pxi: the class Engine, a Python shell that owns one world. It converts and checks; what
 # happens is decided above.
+#
+# `with self.scratch` takes the lock that the world shares with its cores. A method needs it if it
+# enters a core, or uses memory that can move or be freed. Setting a number needs none.
 
 PORT = 7946
 TOLD_NAMES = ("joined", "updated", "suspected", "confirmed", "refuted", "failed", "left",
@@ -77,36 +80,38 @@ cdef class Engine:
         cdef world_t* w = &self.w
         cdef uint32_t capacity, slot
         cdef uint32_t* slots
-        if w.slot_count >= <uint32_t>1 << 24:
-            raise ValueError("no addresses are left")
-        if w.slot_count == 0:
-            w.slot_count = 1                  # 10.0.0.0 is nobody's
-        if w.slot_count >= w.slot_capacity:
-            capacity = max(<uint32_t>64, 2 * w.slot_capacity)
-            slots = <uint32_t*>realloc(w.slots, capacity * sizeof(uint32_t))
-            if slots == NULL:
-                raise MemoryError()
-            w.slots = slots
-            w.slot_capacity = capacity
-            w.slots[0] = NONE
-        slot = w.slot_count
-        w.slots[slot] = NONE
-        w.slot_count += 1
-        tail = bytes((slot >> 16, (slot >> 8) & 255, slot & 255))
-        return bytes((0xfd,)) + bytes(12) + tail if ipv6 else bytes((10,)) + tail
+        with self.scratch:
+            if w.slot_count >= <uint32_t>1 << 24:
+                raise ValueError("no addresses are left")
+            if w.slot_count == 0:
+                w.slot_count = 1                  # 10.0.0.0 is nobody's
+            if w.slot_count >= w.slot_capacity:
+                capacity = max(<uint32_t>64, 2 * w.slot_capacity)
+                slots = <uint32_t*>realloc(w.slots, capacity * sizeof(uint32_t))
+                if slots == NULL:
+                    raise MemoryError()
+                w.slots = slots
+                w.slot_capacity = capacity
+                w.slots[0] = NONE
+            slot = w.slot_count
+            w.slots[slot] = NONE
+            w.slot_count += 1
+            tail = bytes((slot >> 16, (slot >> 8) & 255, slot & 255))
+            return bytes((0xfd,)) + bytes(12) + tail if ipv6 else bytes((10,)) + tail
 
     def add(self):
         """Adds a node without a process, and returns its number."""
         cdef world_t* w = &self.w
         cdef node_t* node
-        if w.count == w.capacity:
-            raise ValueError(f"the simulation was made for {w.capacity} nodes")
-        node = &w.nodes[w.count]
-        node.armed = NEVER
-        node.refuses_from = NEVER
-        w.count += 1
-        self.swims.append(None)
-        return w.count - 1
+        with self.scratch:
+            if w.count == w.capacity:
+                raise ValueError(f"the simulation was made for {w.capacity} nodes")
+            node = &w.nodes[w.count]
+            node.armed = NEVER
+            node.refuses_from = NEVER
+            w.count += 1
+            self.swims.append(None)
+            return w.count - 1
 
     def start(self, uint32_t number, Swim swim not None, bytes address not None,
               int64_t clock=0):
@@ -114,54 +119,57 @@ cdef class Engine:
         `clock` is that of `Swim.start`."""
         cdef node_t* node = self._node(number)
         cdef addr_t addr
-        if node.up:
-            raise RuntimeError("the node runs")
-        if swim.scratch is not self.scratch:
-            raise ValueError("the core was not made with the scratch of this engine")
-        memset(&addr, 0, sizeof(addr))
-        addr.len = <uint8_t>len(address)
-        memcpy(addr.ip, <const char*>address, min(len(address), 16))
-        addr.port = PORT
-        if node_at(&self.w, slot_of(&addr)) not in (NONE, number):
-            raise ValueError("another node has that address")
-        node.address = addr
-        node.slot = slot_of(&addr)
-        self.w.slots[node.slot] = number
-        node.swim = swim.swim
-        node.up = True
-        node.refuses_from = NEVER
-        node.leaving = False
-        node.pause = PAUSE_NONE
-        node.armed = NEVER
-        node.busy_until = 0
-        node.incarnation = 0
-        free(node.shadows)
-        node.shadows = NULL
-        node.looks = 0
-        node.heard = 0
-        node.largest = 0
-        memset(node.clocks, 0, sizeof(node.clocks))
-        free(node.user_events.slots)
-        memset(&node.user_events, 0, sizeof(node.user_events))
-        self.swims[number] = swim
-        swim.start(clock_of(&self.w, node), clock)
-        node.began = swim.incarnation
-        after(&self.w, number)
+        with self.scratch:
+            if node.up:
+                raise RuntimeError("the node runs")
+            if swim.scratch is not self.scratch:
+                raise ValueError("the core was not made with the scratch of this engine")
+            memset(&addr, 0, sizeof(addr))
+            addr.len = <uint8_t>len(address)
+            memcpy(addr.ip, <const char*>address, min(len(address), 16))
+            addr.port = PORT
+            if node_at(&self.w, slot_of(&addr)) not in (NONE, number):
+                raise ValueError("another node has that address")
+            node.address = addr
+            node.slot = slot_of(&addr)
+            self.w.slots[node.slot] = number
+            node.swim = swim.swim
+            node.up = True
+            node.refuses_from = NEVER
+            node.leaving = False
+            node.pause = PAUSE_NONE
+            node.armed = NEVER
+            node.busy_until = 0
+            node.incarnation = 0
+            free(node.shadows)
+            node.shadows = NULL
+            node.looks = 0
+            node.heard = 0
+            node.largest = 0
+            memset(node.clocks, 0, sizeof(node.clocks))
+            free(node.user_events.slots)
+            memset(&node.user_events, 0, sizeof(node.user_events))
+            self.swims[number] = swim
+            swim.start(clock_of(&self.w, node), clock)
+            node.began = swim.incarnation
+            after(&self.w, number)
 
     def introduce_all(self):
         """Makes all running nodes members of each other, as if they had always been. For pools that
         would take too long to join. Raises ValueError if checks are on."""
         cdef uint32_t i, j
         cdef bint done = True
-        if self.w.check_every:
-            raise ValueError("nobody could tell these members from a broken rule")
-        with nogil:
-            for i in range(self.w.count):
-                for j in range(self.w.count):
-                    if self.w.nodes[i].up and self.w.nodes[j].up:
-                        done = done and swim_introduce(self.w.nodes[i].swim, self.w.nodes[j].swim)
-        if not done:
-            raise MemoryError()
+        with self.scratch:
+            if self.w.check_every:
+                raise ValueError("nobody could tell these members from a broken rule")
+            with nogil:
+                for i in range(self.w.count):
+                    for j in range(self.w.count):
+                        if self.w.nodes[i].up and self.w.nodes[j].up:
+                            done = done and swim_introduce(self.w.nodes[i].swim,
+                                                           self.w.nodes[j].swim)
+            if not done:
+                raise MemoryError()
 
     def kill(self, uint32_t number, int64_t dying_ns=0):
         """Ends the process while its system runs on. The system closes its streams at once, and
@@ -174,21 +182,23 @@ cdef class Engine:
 
     cdef int _end(self, uint32_t number, int64_t refuses_from) except -1:
         cdef node_t* node = self._node(number)
-        if not node.up:
-            raise RuntimeError("the node does not run")
-        node.up = False
-        node.refuses_from = refuses_from
-        drop_streams(&self.w, number)
-        drop_inbox(&self.w, number)
-        node.pause = PAUSE_NONE
-        node.armed = NEVER
-        return 0
+        with self.scratch:
+            if not node.up:
+                raise RuntimeError("the node does not run")
+            node.up = False
+            node.refuses_from = refuses_from
+            drop_streams(&self.w, number)
+            drop_inbox(&self.w, number)
+            node.pause = PAUSE_NONE
+            node.armed = NEVER
+            return 0
 
     def touch(self, uint32_t number, bint leaving=False):
         """To be called after each call of a core by others than this engine."""
         cdef node_t* node = self._node(number)
-        node.leaving = node.leaving or leaving
-        after(&self.w, number)
+        with self.scratch:
+            node.leaving = node.leaving or leaving
+            after(&self.w, number)
 
     def watch(self, uint32_t number, bint watched):
         """Whether a node's events are left in its core; `run` then stops for them."""
@@ -197,14 +207,16 @@ cdef class Engine:
     def waiting(self):
         """The numbers of the watched nodes that have events to take."""
         cdef uint32_t i
-        return [i for i in range(self.w.count)
-                if self.w.nodes[i].up and self.w.nodes[i].watched
-                and swim_events(self.w.nodes[i].swim)]
+        with self.scratch:
+            return [i for i in range(self.w.count)
+                    if self.w.nodes[i].up and self.w.nodes[i].watched
+                    and swim_events(self.w.nodes[i].swim)]
 
     def note(self, uint32_t number, bytes text not None):
         """Adds an event that a node's user got to the trace."""
-        trace(&self.w, TRACE_NOTE, number, NONE, <const uint8_t*><const char*>text,
-              <uint32_t>len(text))
+        with self.scratch:
+            trace(&self.w, TRACE_NOTE, number, NONE, <const uint8_t*><const char*>text,
+                  <uint32_t>len(text))
 
     def paused_until(self, uint32_t number):
         """When a frozen node runs again; the present time if it is not frozen."""
@@ -215,19 +227,21 @@ cdef class Engine:
         """Pauses a node. "frozen": nothing runs. "blocked": it neither sends nor receives, as in
         Lifeguard's experiments, but its timers run."""
         cdef node_t* node = self._node(number)
-        node.pause = <uint8_t>_PAUSES.index(how)
-        node.paused_until = max(node.paused_until, self.w.now + duration_ns)
-        if node.pause == PAUSE_BLOCKED:
-            swim_block(node.swim)
-        plan(&self.w, node.paused_until, HAPPENS_THAW, number, NONE, 0, NULL)
+        with self.scratch:
+            node.pause = <uint8_t>_PAUSES.index(how)
+            node.paused_until = max(node.paused_until, self.w.now + duration_ns)
+            if node.pause == PAUSE_BLOCKED:
+                swim_block(node.swim)
+            plan(&self.w, node.paused_until, HAPPENS_THAW, number, NONE, 0, NULL)
 
     def jump(self, uint32_t number, int64_t offset_ns):
         """Moves a node's clock, forward or back."""
         cdef node_t* node = self._node(number)
-        node.offset_ns += offset_ns
-        node.armed = NEVER
-        if node.up and node.pause != PAUSE_FROZEN:
-            arm(&self.w, number)
+        with self.scratch:
+            node.offset_ns += offset_ns
+            node.armed = NEVER
+            if node.up and node.pause != PAUSE_FROZEN:
+                arm(&self.w, number)
 
     def slow(self, uint32_t number, int64_t entry_ns):
         """Sets how long a node's only processor needs for each packet and each tick."""
@@ -301,10 +315,11 @@ cdef class Engine:
     def heal(self):
         """Removes all cuts, and the settings of single links."""
         cdef uint32_t i
-        memset(self.w.cuts, 0, sizeof(self.w.cuts))
-        links_clear(&self.w.links)
-        for i in range(self.w.count):
-            self.w.nodes[i].side = 0
+        with self.scratch:
+            memset(self.w.cuts, 0, sizeof(self.w.cuts))
+            links_clear(&self.w.links)
+            for i in range(self.w.count):
+                self.w.nodes[i].side = 0
 
     def line(self, uint32_t number, *, double loss_in=0, double loss_out=0, int64_t rate=0):
         """Sets the line of one node: its loss in both directions, and how many bytes a second it
@@ -320,17 +335,18 @@ cdef class Engine:
         everything on it is delayed from now on. datagrams, streams: whether they pass. rejects:
         refuse the others, so that the sender is told."""
         cdef link_t* link
-        self._node(source)
-        self._node(target)
-        link = link_make(&self.w.links, source, target)
-        if link == NULL:
-            raise MemoryError()
-        link.loss = loss
-        link.delay_ns = delay_ns
-        link.clogged_until = self.w.now + clog_ns
-        link.cut_datagrams = not datagrams
-        link.cut_streams = not streams
-        link.rejects = rejects
+        with self.scratch:
+            self._node(source)
+            self._node(target)
+            link = link_make(&self.w.links, source, target)
+            if link == NULL:
+                raise MemoryError()
+            link.loss = loss
+            link.delay_ns = delay_ns
+            link.clogged_until = self.w.now + clog_ns
+            link.cut_datagrams = not datagrams
+            link.cut_streams = not streams
+            link.rejects = rejects
 
     # --- time ---
 
@@ -341,13 +357,14 @@ cdef class Engine:
     def run(self, int64_t until):
         """Runs until that time. Returns False if it stopped earlier, because of a watched node's
         events or a violation."""
-        if until < self.w.now:
-            raise ValueError("time does not go back")
-        with nogil:
-            run_until(&self.w, until)
-        if self.w.failed:
-            raise MemoryError()
-        return not self.w.stop
+        with self.scratch:
+            if until < self.w.now:
+                raise ValueError("time does not go back")
+            with nogil:
+                run_until(&self.w, until)
+            if self.w.failed:
+                raise MemoryError()
+            return not self.w.stop
 
     # --- looking ---
 
@@ -361,72 +378,79 @@ cdef class Engine:
         """(ns, node, kind, about which node, incarnation), oldest first."""
         cdef record_t* record
         cdef uint32_t i
-        taken = []
-        for i in range(self.w.log_count):
-            record = &self.w.log[i]
-            taken.append((record.at, record.node, TOLD_NAMES[record.kind], record.about,
-                          record.incarnation))
-        self.w.log_count = 0
-        return taken
+        with self.scratch:
+            taken = []
+            for i in range(self.w.log_count):
+                record = &self.w.log[i]
+                taken.append((record.at, record.node, TOLD_NAMES[record.kind], record.about,
+                              record.incarnation))
+            self.w.log_count = 0
+            return taken
 
     def rows(self, uint32_t number):
         """The member table of a node: {node: (state, incarnation, ns since)}, itself included."""
         cdef node_t* node = self._node(number)
         cdef member_view_t seen
         cdef uint32_t row
-        held = {}
-        if node.swim == NULL:
+        with self.scratch:
+            held = {}
+            if node.swim == NULL:
+                return held
+            for row in range(swim_rows(node.swim)):
+                if swim_row(node.swim, row, &seen):
+                    held[node_at(&self.w, slot_of(&seen.address))] = (
+                        STATE_NAMES[seen.state], seen.incarnation, seen.since_ns)
             return held
-        for row in range(swim_rows(node.swim)):
-            if swim_row(node.swim, row, &seen):
-                held[node_at(&self.w, slot_of(&seen.address))] = (
-                    STATE_NAMES[seen.state], seen.incarnation, seen.since_ns)
-        return held
 
     def counts_of(self, uint32_t number):
         """How many rows of each state a node counts, in the order of `STATE_NAMES`."""
         cdef gauges_t gauges
         cdef node_t* node = self._node(number)
-        if node.swim == NULL:
-            return (0, 0, 0, 0)
-        swim_gauges(node.swim, &gauges)
-        return (gauges.rows[0], gauges.rows[1], gauges.rows[2], gauges.rows[3])
+        with self.scratch:
+            if node.swim == NULL:
+                return (0, 0, 0, 0)
+            swim_gauges(node.swim, &gauges)
+            return (gauges.rows[0], gauges.rows[1], gauges.rows[2], gauges.rows[3])
 
     def agreed(self):
         """Whether all running nodes agree: each sees exactly the others as alive, with their own
         incarnations; in their Serf layers too, with their own tags."""
         cdef uint32_t i
-        for i in range(self.w.count):
-            if (self.w.nodes[i].up and not self.w.nodes[i].leaving
-                    and not (agrees(&self.w, i) and serf_agrees(&self.w, i))):
-                return False
-        return True
+        with self.scratch:
+            for i in range(self.w.count):
+                if (self.w.nodes[i].up and not self.w.nodes[i].leaving
+                        and not (agrees(&self.w, i) and serf_agrees(&self.w, i))):
+                    return False
+            return True
 
     def counts(self):
         """Counters of the network, of what happened, and of events about members."""
         cdef uint32_t i
         cdef uint64_t messages = 0
-        for i in range(self.w.count):
-            if self.w.nodes[i].swim != NULL:
-                messages += swim_messages(self.w.nodes[i].swim)
-        counts = {name: self.w.counts[i] for i, name in enumerate(COUNTER_NAMES)}
-        counts["messages"] = messages
-        counts |= {name: self.w.told[i] for i, name in enumerate(TOLD_NAMES)}
-        return counts
+        with self.scratch:
+            for i in range(self.w.count):
+                if self.w.nodes[i].swim != NULL:
+                    messages += swim_messages(self.w.nodes[i].swim)
+            counts = {name: self.w.counts[i] for i, name in enumerate(COUNTER_NAMES)}
+            counts["messages"] = messages
+            counts |= {name: self.w.told[i] for i, name in enumerate(TOLD_NAMES)}
+            return counts
 
     @property
     def streams(self):
         """How many streams exist: open at one end, or with data on its way."""
         cdef uint32_t i
-        return sum(self.w.pipes[i].used for i in range(self.w.pipe_count))
+        with self.scratch:
+            return sum(self.w.pipes[i].used for i in range(self.w.pipe_count))
 
     @property
     def trace(self):
         """A hash over everything that arrived, and all events, in order; "" without a trace."""
-        if self.w.trace == NULL:
-            return ""
-        trace_flush(&self.w)
-        return self.hasher.hexdigest()
+        with self.scratch:
+            if self.w.trace == NULL:
+                return ""
+            trace_flush(&self.w)
+            return self.hasher.hexdigest()
 
     # --- checks ---
 

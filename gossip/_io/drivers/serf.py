@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import sys
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -16,7 +17,7 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from gossip._core import Rng
+from gossip._core import Rng, uncount
 from gossip._io import bounds
 from gossip._io.closing import close_all
 from gossip._io.drivers.internal import InternalQueries
@@ -99,8 +100,9 @@ class SerfLayer(Layer[Query]):
         self._host = host
         self.name = host.name  # at a free port it can be another one than before
         if self.state is not None:
-            self.state.owner = host.name
+            self.state.owner = sys.intern(host.name)  # no thread counts references to it
         self.attach_core(host.core, _LoopClock())
+        uncount(self.serf, self.records, self.state, self._running)
         if self._running is not None and self.records is not None:
             self._running.attach(host, self.records)
             if self.config.state_path is not None:
@@ -179,6 +181,10 @@ class SerfLayer(Layer[Query]):
 
     def check(self) -> None:
         self._host.check()
+
+    def _respond(self, handle: int, payload: bytes) -> None:
+        # It writes a packet, which only the loop may do. In `gossip.blocking` any thread calls it.
+        self._host.tell(partial(super()._respond, handle, payload))
 
     def entered(self) -> None:
         self._host.pump()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections import OrderedDict, deque
+from collections import OrderedDict
 from typing import Any
 
 from gossip._io import bounds
@@ -29,11 +29,12 @@ class History:
     def __init__(self, node: str) -> None:
         """node: the name of the one that remembers."""
         self.node = node
-        self._facts: OrderedDict[str, deque[Fact]] = OrderedDict()
+        self._facts: dict[str, tuple[Fact, ...]] = {}  # other threads read it
+        self._order: OrderedDict[str, None] = OrderedDict()  # who was in trouble last is last
 
     def of(self, name: str) -> tuple[Fact, ...]:
         """From any thread."""
-        return tuple(self._facts.get(name, ()))
+        return self._facts.get(name, ())
 
     def wants(self, kind: type[Any]) -> bool:
         return issubclass(kind, _TROUBLE + _AFTERWARDS)
@@ -66,13 +67,11 @@ class History:
         self._add(name, Fact(time.time(), "elsewhere", self.node, detail))
 
     def _add(self, name: str, fact: Fact) -> None:
-        facts = self._facts.get(name)
-        if facts is None:
-            facts = self._facts[name] = deque(maxlen=bounds.FACTS_KEPT)
-            if len(self._facts) > bounds.MEMBERS_IN_TROUBLE:
-                self._facts.popitem(last=False)
-        self._facts.move_to_end(name)
-        facts.append(fact)
+        self._facts[name] = (*self.of(name), fact)[-bounds.FACTS_KEPT :]
+        self._order[name] = None
+        self._order.move_to_end(name)
+        if len(self._order) > bounds.MEMBERS_IN_TROUBLE:
+            del self._facts[self._order.popitem(last=False)[0]]
 
     def lose(self, count: int) -> None:
         """Only events that this one does not want are lost."""

@@ -5,7 +5,6 @@
 from __future__ import annotations
 
 import time
-from collections import OrderedDict
 
 from gossip._io import bounds
 from gossip.evidence import Problem
@@ -15,19 +14,21 @@ class Problems:
     """The problems of one node, each for PROBLEM_SECONDS after it was last noticed."""
 
     def __init__(self) -> None:
-        self._known: OrderedDict[tuple[str, str], Problem] = OrderedDict()
+        self._known: dict[tuple[str, str], Problem] = {}
 
     def note(self, code: str, where: str, text: str) -> None:
         """The same problem at the same place counts once more."""
         times = 1 if (known := self._recent(code, where)) is None else known.times + 1
-        self._known[code, where] = Problem(time.time(), code, where, text, times)
-        self._known.move_to_end((code, where))
-        if len(self._known) > bounds.PROBLEMS_MAX:
-            self._known.popitem(last=False)
+        problems = self._known.copy()  # other threads may be reading it
+        problems.pop((code, where), None)
+        problems[code, where] = Problem(time.time(), code, where, text, times)
+        if len(problems) > bounds.PROBLEMS_MAX:
+            del problems[next(iter(problems))]
+        self._known = problems
 
     def recent(self) -> tuple[Problem, ...]:
         """The oldest first. From any thread."""
-        found = (self._recent(*key) for key in list(self._known))
+        found = (self._recent(*key) for key in self._known)
         return tuple(each for each in found if each is not None)
 
     def _recent(self, code: str, where: str) -> Problem | None:

@@ -1,8 +1,8 @@
 # identity.pxi: who a member is: name, address, port, metadata, versions. An identity is stored once
 # for all tables of a process and never changed: a member that changes gets another one.
 #
-# Several cores of one thread may share a set of identities; `Swim.share` refuses such cores. The
-# caller checks the lengths.
+# Cores that share a `Scratch`, and so a lock, may share a set of identities; `Swim.share` refuses
+# such cores. The caller checks the lengths.
 
 cdef struct identity_t:
     entry_t entry               # in the set; its hash is that of everything below `refs`
@@ -173,7 +173,7 @@ cdef void identity_release(identities_t* self, identity_t* identity) noexcept no
 
 @cython.final
 cdef class Identities:
-    """A set of identities that several cores of one thread may share, to store each name, address
+    """A set of identities that the cores of one `Scratch` may share, to store each name, address
     and metadata once."""
 
     cdef identities_t* set

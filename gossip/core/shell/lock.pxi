@@ -4,11 +4,22 @@
 # It is held during a call of the core, never during a system call. There are two rules, and
 # breaking one makes threads hang. Wait for the lock only without the GIL. While you hold it, make
 # no Python object, call no Python code (except a Python AEAD), and do not wait for the GIL.
+# Free-threaded Python has the same rules: its garbage collector waits for each thread that has not
+# "released the GIL".
+#
+# The cores of a simulation share one lock, that of their `Scratch`. No worker thread waits for it,
+# so its holder may run Python code, and may take it again.
 
 cdef extern from "<pthread.h>" nogil:
     ctypedef struct pthread_mutex_t:
         pass
-    int pthread_mutex_init(pthread_mutex_t* mutex, void* attributes)
+    ctypedef struct pthread_mutexattr_t:
+        pass
+    int PTHREAD_MUTEX_RECURSIVE
+    int pthread_mutexattr_init(pthread_mutexattr_t* attributes)
+    int pthread_mutexattr_settype(pthread_mutexattr_t* attributes, int kind)
+    int pthread_mutexattr_destroy(pthread_mutexattr_t* attributes)
+    int pthread_mutex_init(pthread_mutex_t* mutex, pthread_mutexattr_t* attributes)
     int pthread_mutex_destroy(pthread_mutex_t* mutex)
     int pthread_mutex_lock(pthread_mutex_t* mutex)
     int pthread_mutex_trylock(pthread_mutex_t* mutex)
@@ -33,11 +44,16 @@ cdef void forked_child() noexcept nogil:
 pthread_atfork(NULL, NULL, forked_child)
 
 
-cdef lock_t* lock_new() noexcept:
+cdef lock_t* lock_new(bint recursive) noexcept:
     cdef lock_t* lock = <lock_t*>malloc(sizeof(lock_t))
+    cdef pthread_mutexattr_t attributes
     if lock != NULL:
         lock.process = process
-        pthread_mutex_init(&lock.mutex, NULL)
+        pthread_mutexattr_init(&attributes)
+        if recursive:
+            pthread_mutexattr_settype(&attributes, PTHREAD_MUTEX_RECURSIVE)
+        pthread_mutex_init(&lock.mutex, &attributes)
+        pthread_mutexattr_destroy(&attributes)
     return lock
 
 

@@ -277,7 +277,7 @@ cdef class Records:
     def version(self):
         """Takes no lock: who reads it must not wait."""
         cdef swim_t* s = self.swim.swim
-        if not s.started or self.swim.is_foreign():
+        if not gossip_read(&self.swim.runs) or self.swim.is_foreign():
             return 0
         return gossip_read(&state_of(s).records.index)
 

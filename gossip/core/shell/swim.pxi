@@ -5,6 +5,9 @@
 # arguments are converted before, and results are copied out as C and become Python objects
 # afterwards.
 
+cdef extern from "Python.h":
+    bint Py_IsInitialized()
+
 cdef enum:
     EVENTS_AT_ONCE = 64
 
@@ -15,6 +18,7 @@ cdef tuple _PRESENT_NAMES = ("members", "health_score", "broadcasts_queued",
                              "members_silent")
 
 @cython.final
+@cython.no_gc_clear                  # the lock may be the scratch's: it must not be cleared first
 cdef class Swim:
     """The state machine of one node: packets, stream bytes, time and requests in; packets, stream
     commands, events and the next deadline out. See `_core.pyi` for the exact forms."""
@@ -33,12 +37,14 @@ cdef class Swim:
         self.scratch = scratch if scratch is not None else Scratch()
         self.out = self.scratch.out
         self.inbound = self.scratch.inbound
-        lend_scratch(s, self.scratch, scratch is not None)
+        if scratch is not None:
+            self.lock = scratch.lock
         self._identities = identities if identities is not None else Identities(seed_)
         s.identities = (<Identities>self._identities).set
         s.shares = identities is not None or scratch is not None
-        # An owner of its own: a collector may clear `_identities` before it deallocates this.
-        identities_retain(s.identities)
+        with self.scratch:
+            lend_scratch(s, self.scratch, scratch is not None)
+            identities_retain(s.identities)
         read_settings(&s.settings, settings)
         self._check_arguments(name, address, meta, label)
         rng_seed(&s.rng, seed_)
@@ -59,7 +65,8 @@ cdef class Swim:
         if s.sessions == NULL or s.heal == NULL:
             raise MemoryError()
         replay_init(&s.replay, rng_u64(&s.rng))
-        table_init(&s.table, s.identities, rng_u64(&s.rng))
+        with self.scratch:
+            table_init(&s.table, s.identities, rng_u64(&s.rng))
         timers_init(&s.timers)
         suspicions_init(&s.suspicions)
         for i in range(QUEUES):
@@ -68,8 +75,9 @@ cdef class Swim:
             queue_init(&s.queues[i], queue_order(i),
                        <uint32_t>(s.settings.udp_buffer_size + queue_slack(i)), seed_)
         own_versions(s, vsn)
-        s.identity = identities_intern(s.identities, view_of(name), view_of(address),
-                                       <uint16_t>port, view_of(meta), vsn)
+        with self.scratch:
+            s.identity = identities_intern(s.identities, view_of(name), view_of(address),
+                                           <uint16_t>port, view_of(meta), vsn)
         if s.identity == NULL:
             raise MemoryError()
         s.address = address_of(address, port)
@@ -78,9 +86,19 @@ cdef class Swim:
         self._fill_networks(cidrs)
 
     def __dealloc__(self):
-        if not lock_is_foreign(self.lock):          # else it may be in the middle of a change
+        if lock_is_foreign(self.lock):              # it may be in the middle of a change
+            return
+        if not self._borrows_lock():
             free_swim(self.swim)
-        lock_free(self.lock)
+            lock_free(self.lock)
+        elif Py_IsInitialized():                    # at the exit, a daemon thread may keep the lock
+            lock_take_with_gil(self.lock)           # the garbage collector runs on any thread
+            free_swim(self.swim)
+            lock_release(self.lock)
+
+    cdef bint _borrows_lock(self) noexcept:
+        """Whether it is a core of a simulation, which goes on in a forked child."""
+        return self.lock != NULL and self.lock == self.scratch.lock
 
     cdef int _check_arguments(self, bytes name, bytes address, bytes meta, bytes label) except -1:
         if not name_allowed(self.swim, view_of(name)):
@@ -131,7 +149,7 @@ cdef class Swim:
     cdef swim_t* _hold(self) except NULL:
         """Takes the lock, if there is one, and returns the state. Call `_let_go` afterwards, and
         use no Python in between."""
-        if lock_is_foreign(self.lock):
+        if lock_is_foreign(self.lock) and not self._borrows_lock():
             raise RuntimeError("the node runs in the process that this one was forked from")
         lock_take_with_gil(self.lock)
         return self.swim
@@ -151,9 +169,15 @@ cdef class Swim:
         lock_release(self.lock)
 
     def share(self):
-        """Makes every call take a lock from now on, because a worker thread shares this core."""
+        """Makes every call take a lock from now on, because a worker thread shares this core. The
+        lock protects only this core, so the core must not share memory with others."""
+        if self.swim.shares:
+            raise ValueError("a core with identities or scratch that others may share cannot be "
+                             "entered by a thread: make it without `identities` and `scratch`")
         if self.lock == NULL:
-            self.lock = lock_for(self.swim)
+            self.lock = lock_new(False)
+        if self.lock == NULL:
+            raise MemoryError()
 
     # --- life ---
 
@@ -166,6 +190,7 @@ cdef class Swim:
             s.out = self.out
             set_coarse_clock(s, clock)
             done = start_node(s)
+            gossip_count(&self.runs, s.started)
         self._let_go()
         if before:
             raise RuntimeError("the node was started before")
@@ -174,6 +199,7 @@ cdef class Swim:
 
     def shutdown(self):
         self._hold().started = False
+        gossip_count(&self.runs, -self.runs)
         self._let_go()
 
     def receive(self, packets, int64_t now):

@@ -5,6 +5,7 @@
 # collector, because a collection could run code that calls this core again. It never sees the key.
 
 cdef extern from "Python.h":
+    bint PyGC_IsEnabled()
     bint PyGC_Disable()
     bint PyGC_Enable()
 
@@ -27,6 +28,15 @@ cdef class NonceSource:
 
 # -- the adaptor for Python objects with encrypt(nonce, data, aad) and decrypt(nonce, data, aad)
 
+cdef bint pause_collector() noexcept:
+    """Whether the caller must turn it on again. If it is off, another thread may be about to turn
+    it on, and turning it off once more would be for ever."""
+    if not PyGC_IsEnabled():
+        return False
+    PyGC_Disable()
+    return True
+
+
 cdef int python_copy(object result, uint32_t n, uint8_t* out) except -1:
     if not isinstance(result, bytes) or len(<bytes>result) != n:
         raise ValueError("an AEAD returned something else than bytes of the expected length")
@@ -39,7 +49,7 @@ cdef int python_seal(void* ctx, const uint8_t* nonce, slice_t aad, const uint8_t
                      uint32_t n, uint8_t* out) noexcept nogil:
     cdef bint collects
     with gil:
-        collects = PyGC_Disable()
+        collects = pause_collector()
         try:
             return python_copy(
                 (<object>ctx).encrypt(nonce[:NONCE_BYTES], plain[:n], slice_bytes(aad)),
@@ -55,7 +65,7 @@ cdef int python_open(void* ctx, const uint8_t* nonce, slice_t aad, const uint8_t
                      uint32_t n, uint8_t* out) noexcept nogil:
     cdef bint collects
     with gil:
-        collects = PyGC_Disable()
+        collects = pause_collector()
         try:
             return python_copy(
                 (<object>ctx).decrypt(nonce[:NONCE_BYTES], sealed[:n], slice_bytes(aad)),
@@ -70,7 +80,7 @@ cdef int python_open(void* ctx, const uint8_t* nonce, slice_t aad, const uint8_t
 cdef int python_fill(void* ctx, uint8_t* out, uint32_t n) noexcept nogil:
     cdef bint collects
     with gil:
-        collects = PyGC_Disable()
+        collects = pause_collector()
         try:
             return python_copy((<object>ctx)(n), n, out)
         except BaseException:

@@ -24,6 +24,17 @@ class Kept:
         self._last = 0
         self._answers: dict[Hashable, tuple[int, Any]] = {}
 
+    def known(self, question: Hashable) -> Any:
+        """The kept answer, or None. `known(question) or get(question, ...)` saves making the
+        arguments of `get`, which threads of free-threaded Python would wait for each other to do.
+        """
+        version = self._version()
+        try:
+            of, known = self._answers[question]
+        except (KeyError, TypeError):
+            return None
+        return known if of == version else None
+
     def get(self, question: Hashable, make: Callable[..., T], *arguments: object) -> T:
         """The answer of `make(*arguments)`, which may be an earlier one."""
         version, answers = self._version(), self._answers

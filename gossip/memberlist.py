@@ -19,7 +19,9 @@ from gossip._checks import (
     checked_payload,
     value_errors,
 )
+from gossip._core import uncount
 from gossip._io.addresses import is_unspecified, own_addresses
+from gossip._io.copies import KeptForThreads
 from gossip._io.drivers.driver import Driver
 from gossip._io.drivers.joining import Joiner, JoinerParts
 from gossip._io.drivers.layer import PlainLayer, UpperLayer
@@ -173,7 +175,8 @@ class Memberlist:
         try:
             self._driver, neighbour = await driver_at(self._config, self._driver_for)
             version = self._driver.version
-            self._looks, self._named = Kept(version), Kept(version)
+            self._looks, self._named = KeptForThreads(version), KeptForThreads(version)
+            uncount(self, self._driver, self._driver.layer, self._driver.core, loop)
             if not self._opening:  # `close` was called meanwhile
                 await self._driver.close()
         finally:
@@ -388,14 +391,15 @@ class Memberlist:
         Also those that failed or left a short time ago; `alive` leaves them out. With 100,000
         members it takes half a second and blocks the event loop: follow `events` instead.
         """
-        return self._looks.get("members", self._members).copy()
+        kept = self._looks
+        return [*(kept.known("members") or kept.get("members", self._members))]
 
     def _members(self) -> list[Member]:
         return self._open().layer.members()
 
     def member(self, name: str) -> Member | None:
         """The member of this name, or None."""
-        return self._named.get(name, self._member, name)
+        return self._named.known(name) or self._named.get(name, self._member, name)
 
     def _member(self, name: str) -> Member | None:
         driver = self._open()
@@ -421,7 +425,7 @@ class Memberlist:
 
         A suspected member counts as alive until it is marked as failed.
         """
-        return self._looks.get((), self._living, {}).copy()
+        return [*(self._looks.known(()) or self._looks.get((), self._living, {}))]
 
     def _living(self, tags: Mapping[str, str]) -> list[Member]:
         return Living(tags).among(self._looks.get("members", self._members))

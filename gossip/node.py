@@ -196,7 +196,11 @@ class Node(Memberlist):
 
         This node is among them. A suspected member counts as alive until it is marked as failed.
         """
-        return self._looks.get(tuple(tags.items()), self._living, tags).copy()
+        return self._alive(tags)
+
+    def _alive(self, tags: dict[str, str]) -> list[Member]:
+        kept, question = self._looks, tuple(tags.items())
+        return [*(kept.known(question) or kept.get(question, self._living, tags))]
 
     async def wait_for(
         self, count: int, *, timeout: float | None = None, **tags: str

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeAlias, TypeVar, 
 
 from xxhash import xxh3_64_intdigest
 
-from gossip._core import heaviest
+from gossip._core import heaviest, uncount
 from gossip._io import bounds
-from gossip._kept import Kept
+from gossip._io.copies import KeptForThreads, Version
 from gossip.errors import ArgumentError, ClosedError, UnknownMemberError, WrongTypeError
 from gossip.events import (
     Event,
@@ -106,7 +106,8 @@ class Ring(Generic[N]):
             node._portal.here(self._living.follow)
         self._places = _Places(-1, (), (), b"", (), ())
         self._incarnation = 0
-        self._owners = Kept(self._living.open_version)
+        self._owners = KeptForThreads(self._living.open_version)
+        uncount(self, self._living)
 
     def members(self) -> tuple[Member, ...]:
         """The members on the ring, sorted by name."""
@@ -125,9 +126,9 @@ class Ring(Generic[N]):
         """
         data = _data(key)
         if len(data) > KEPT_KEY_BYTES_MAX:
-            owner = self._present(self._owner(data))
+            owner = self._owner(data)
         else:
-            owner = self._present(self._owners.get(data, self._owner, data))
+            owner = self._owners.known(data) or self._owners.get(data, self._owner, data)
         if answering and owner.silent:
             line = self.replicas(data, len(self.members()))
             return next((member for member in line if not member.silent), owner)
@@ -180,8 +181,10 @@ class Ring(Generic[N]):
             return None
         incarnation = self._inner.local_member.incarnation
         if incarnation != self._incarnation:  # another node may have marked this one as failed
-            self._incarnation = incarnation
             living.unsettle()
+            self._incarnation = (
+                incarnation  # last: until here, other threads must not trust `since`
+            )
         heavier = (at for seed, at in places.gone if xxh3_64_intdigest(data, seed) > heaviest)
         return max(living.since, *heavier, 0)
 
@@ -241,7 +244,7 @@ class Ring(Generic[N]):
         places = self._now()
         if not places.members:
             return self._nobody()
-        return places.members[_first(key, places.seeds, places.packed)]
+        return self._present(places.members[_first(key, places.seeds, places.packed)])
 
     def _present(self, member: Member) -> Member:
         """With its status as it is now."""
@@ -276,13 +279,15 @@ class _Living:
     """The living members, kept up to date by events. Only the node's loop changes it; any thread
     may read it. It runs no code of the user.
 
-    `version` rises with every change. `since`: when the last member came, in Unix milliseconds.
+    `version` rises with every change of the ring, and `changes` also with the status of a member.
+    `since`: when the last member came, in Unix milliseconds.
     """
 
     def __init__(self, node: Memberlist) -> None:
         self._hub = node._hub
         self.members: dict[str, Member] = {}
         self.version = 0
+        self.changes = Version()
         self.since = 0
         self.closed = False
         self._came: dict[str, int] = {}
@@ -294,12 +299,12 @@ class _Living:
 
     def open_version(self) -> int:
         """For `Kept`: a closed ring answers nothing."""
-        return 0 if self.closed else self.version
+        return 0 if self.closed else self.changes
 
     def places(self, where: Callable[[Member], bool]) -> _Places:
         version, came = self.version, self._came
-        members = sorted(filter(where, list(self.members.values())), key=lambda one: one.name)
-        gone = [(_seed(one.name), at) for one, at in list(self._gone.values()) if where(one)]
+        members = sorted(filter(where, self.members.copy().values()), key=lambda one: one.name)
+        gone = [(_seed(one.name), at) for one, at in self._gone.copy().values() if where(one)]
         lives = tuple(came.get(one.name, 0) for one in members)
         return _Places(version, *_of(members), lives, tuple(gone))
 
@@ -309,7 +314,7 @@ class _Living:
         self._gone = {}
 
     def _moment(self) -> int:
-        last = max(self.since, *(at for _, at in self._gone.values()), 0)
+        last = max(self.since, *(at for _, at in self._gone.copy().values()), 0)
         return max(last + 1, time.time_ns() // 1_000_000)
 
     def _read(self) -> None:
@@ -322,6 +327,7 @@ class _Living:
             self.members[one.name] = one
         self.unsettle()
         self.version += 1
+        self.changes = self.changes.next()
 
     def _come(self, member: Member) -> None:
         self.unsettle()
@@ -346,20 +352,21 @@ class _Living:
         match event:
             case MemberJoined(member):
                 self._come(member)
+                self.version += 1
             case MemberSuspected(member) | MemberRefuted(member) | InternalUpdate(member):
                 self.members[member.name] = member
-                return
             case MemberSilent(member) | MemberAnswers(member) if member.name in self.members:
                 self.members[member.name] = member
-                return
             case MemberUpdated(member):
                 self.unsettle()
                 self.members[member.name] = member
+                self.version += 1
             case MemberFailed(member) | MemberLeft(member) | MemberReaped(member):
                 self._drop(member.name)
+                self.version += 1
             case _:
                 return
-        self.version += 1
+        self.changes = self.changes.next()
 
     def lose(self, count: int) -> None:
         self._read()

@@ -181,7 +181,8 @@ class RecordsOf(Mapping[str, bytes]):
 
     def record(self, key: str) -> Record | None:
         """The record with this key, if there is one, with the index of its last change."""
-        return self._reach.answers.get((self.owner, key), self._record, key)
+        kept, question = self._reach.answers, (self.owner, key)
+        return kept.known(question) or kept.get(question, self._record, key)
 
     def _record(self, key: str) -> Record | None:
         row = self._reach.look().get(encode_name(self.owner), checked_key(key))
@@ -247,8 +248,8 @@ class Writable(RecordsOf, MutableMapping[str, bytes]):
 
     def find(self, prefix: str = "") -> list[Record]:
         """The records whose keys begin with `prefix`, sorted by key and owner."""
-        question = self._followed is None, prefix
-        return self._reach.answers.get(question, self._find, prefix).copy()
+        kept, question = self._reach.answers, (self._followed is None, prefix)
+        return [*(kept.known(question) or kept.get(question, self._find, prefix))]
 
     def _find(self, prefix: str) -> list[Record]:
         found = self.cursor(prefix).snapshot().records

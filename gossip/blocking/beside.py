@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from gossip import node
+from gossip._core import uncount
 from gossip._io.drivers.requests import within
 from gossip.blocking.node import Node
 
@@ -24,6 +25,10 @@ class Beside(Generic[Twin]):
     def __init__(self, owner: Node, make: Callable[[node.Node], Twin]) -> None:
         self._portal = owner._portal
         self.twin = make(owner._serf)
+
+    def share(self, caller: object) -> None:
+        """Many threads read the twin through this object at once."""
+        uncount(caller, self.twin)
 
     def call(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Calls a method that does not wait."""

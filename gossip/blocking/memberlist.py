@@ -30,6 +30,7 @@ from typing import (
 from weakref import WeakSet
 
 from gossip import memberlist
+from gossip._core import uncount
 from gossip._io import bounds
 from gossip._io.drivers.apart import ApartDriver, ApartKeyring
 from gossip._io.drivers.portal import Portal
@@ -208,6 +209,7 @@ class Memberlist:
             portal.end(bounds.LOOP_END_SECONDS)
             raise
         portal.rename(node.name)
+        uncount(self)
         forgotten = weakref.finalize(self, portal.end_soon)
         forgotten.atexit = False  # the portal sees to that
         return self
@@ -297,10 +299,10 @@ class Memberlist:
         return self._near.address
 
     def members(self) -> list[Member]:
-        return self._near.members()
+        return self._node.members()
 
     def member(self, name: str) -> Member | None:
-        return self._near.member(name)
+        return self._node.member(name)
 
     def why(self, name: str) -> Evidence:
         return self._near.why(name)
@@ -309,7 +311,7 @@ class Memberlist:
         return self._near.problems()
 
     def alive(self) -> list[Member]:
-        return self._near.alive()
+        return self._node.alive()
 
     def wait_for(self, count: int, *, timeout: float | None = None) -> list[Member]:
         return self._wait(self._node.wait_for, count, timeout=timeout)

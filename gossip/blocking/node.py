@@ -225,7 +225,7 @@ class Node(Memberlist):
         return State(self, self._serf.state)
 
     def alive(self, **tags: str) -> list[Member]:
-        return self._serf.alive(**tags)
+        return cast(node.Node, self._node)._alive(tags)
 
     def wait_for(self, count: int, *, timeout: float | None = None, **tags: str) -> list[Member]:
         return self._wait(self._serf.wait_for, count, timeout=timeout, **tags)

@@ -41,6 +41,7 @@ class Services:
         self.node = node
         self._beside = Beside(node, services.Services)
         self._twin = self._beside.twin
+        self._beside.share(self)
 
     def __enter__(self) -> Self:
         self._beside.wait(None, self._twin.__aenter__)
@@ -56,13 +57,15 @@ class Services:
 
     def find(self, name: str, *, tag: str | None = None, passing: bool = False) -> list[Instance]:
         question, twin = (name, tag, passing), self._twin
-        found: list[Instance] = twin._kept.get(question, self._beside.call, answer, twin, question)
-        return found.copy()
+        found = twin._kept.known(question)
+        return [*(found or twin._kept.get(question, self._beside.call, answer, twin, question))]
 
     def pick(self, name: str, *, tag: str | None = None, near: bool = False) -> Instance | None:
         question = "pick", name, tag, near and 1 + monotonic() // DISTANCES_SECONDS
-        twin, call = self._twin, self._beside.call
-        found: Lots[Instance] = twin._kept.get(question, call, lots, twin, name, tag, near)
+        twin = self._twin
+        found: Lots[Instance] = twin._kept.known(question) or twin._kept.get(
+            question, self._beside.call, lots, twin, name, tag, near
+        )
         return found.draw()
 
     def watch(

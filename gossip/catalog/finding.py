@@ -65,8 +65,8 @@ class Finding:
             passing: only instances of which every check is passing, those of the node included.
                 Instances on silent nodes are left out, unless no other one is passing.
         """
-        question = name, tag, passing
-        return self._kept.get(question, answer, self, question).copy()
+        kept, question = self._kept, (name, tag, passing)
+        return [*(kept.known(question) or kept.get(question, answer, self, question))]
 
     def pick(self, name: str, *, tag: str | None = None, near: bool = False) -> Instance | None:
         """One passing instance for this request, drawn by weight; None if no instance passes.
@@ -79,7 +79,8 @@ class Finding:
             near: only instances that are about as near as the nearest, by `node.distance`.
         """
         question = "pick", name, tag, near and 1 + monotonic() // DISTANCES_SECONDS
-        return self._kept.get(question, lots, self, name, tag, near).draw()
+        kept = self._kept
+        return (kept.known(question) or kept.get(question, lots, self, name, tag, near)).draw()
 
     async def watch(
         self, name: str, *, tag: str | None = None, passing: bool = False

@@ -9,7 +9,9 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, TypeVar
 
 from gossip._core import Records
+from gossip._io.copies import KeptForThreads
 from gossip._io.drivers.requests import within
+from gossip._kept import Kept
 from gossip._serf.state import (
     Answers,
     Cursor,
@@ -27,6 +29,10 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
+class _Answers(Answers, KeptForThreads):
+    """Those of a running node, which any thread may read."""
+
+
 class Running:
     """The records of a running node, and the callers that wait for a change of them."""
 
@@ -37,7 +43,7 @@ class Running:
         self._waiting: dict[bytes, set[asyncio.Future[None]]] = {}  # by what they wait for
         self._seen = 0
         self._spreading: asyncio.Future[int] | None = None
-        self.answers = Answers(self._version)
+        self.answers: Answers = _Answers(self._version)
 
     def attach(self, host: Host, records: Records) -> None:
         self._host, self._records = host, records
@@ -179,6 +185,9 @@ class Followed(Writable):
     """How records are waited for."""
 
     _running: Running
+
+    def kept(self) -> Kept:
+        return KeptForThreads(self._running.look().version)
 
     def watch(self, prefix: str = "") -> Watch:
         """The present records under this prefix, and then each change; see `Watch`."""

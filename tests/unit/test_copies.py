@@ -1,0 +1,55 @@
+"""A thread that asks often gets answers of its own, and they get old with the shared ones."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from copy import copy
+
+import pytest
+
+from gossip import Member
+from gossip._io.copies import COPY_EVERY, Copying
+from gossip.catalog.picking import Lots
+from gossip.members import Address
+
+MEMBER = Member("a", Address("10.0.0.1", 7946), tags={"role": "web"})
+
+
+def asked_often(versions):
+    kept = Copying(lambda: versions[-1])
+    kept.get("all", lambda: [MEMBER])
+    for _ in range(COPY_EVERY - 1):
+        assert kept.known("all")[0] is MEMBER
+    return kept
+
+
+def test_only_the_thread_that_asks_often_gets_a_copy():
+    kept = asked_often([1])
+    mine = kept.known("all")
+    assert mine == [MEMBER]
+    assert mine[0] is not MEMBER
+    assert kept.known("all") is mine
+    with ThreadPoolExecutor(1) as other:
+        assert other.submit(kept.known, "all").result()[0] is MEMBER
+
+
+@pytest.mark.parametrize("change", ["version", "closed", "drop"])
+def test_a_copy_gets_old_with_the_answer(change):
+    versions = [1]
+    kept = asked_often(versions)
+    assert kept.known("all")[0] is not MEMBER
+    if change == "drop":
+        kept.drop()
+    else:
+        versions.append(2 if change == "version" else 0)
+    assert kept.known("all") is None
+
+
+def test_what_cannot_be_a_key_is_not_known():
+    assert asked_often([1]).known(["all"]) is None
+
+
+def test_a_copy_of_lots_draws_by_the_same_weights():
+    lots = copy(Lots([0, 1, 0, 2], weight=int))
+    assert {lots.draw() for _ in range(200)} == {1, 2}
+    assert copy(Lots([], weight=int)).draw() is None

@@ -17,15 +17,15 @@ import sys
 import sysconfig
 from glob import glob
 from pathlib import Path
+from typing import Any
 
-from setuptools import Extension, setup
+from setuptools import Distribution, Extension, setup
 from setuptools.command.build_ext import build_ext
 
 # The oldest CPython whose stable ABI the wheel uses; one wheel serves it and all later ones.
 STABLE_ABI = "0x030B0000"
 
-# A free-threaded CPython has no stable ABI. It runs the extensions with the GIL, which it turns on
-# when it imports them: only the core of a node with its own thread has a lock.
+# A free-threaded CPython has no stable ABI: each version needs a wheel of its own.
 FREE_THREADED = bool(sysconfig.get_config_var("Py_GIL_DISABLED"))
 
 DIRECTIVES: dict[str, object] = {
@@ -37,6 +37,7 @@ DIRECTIVES: dict[str, object] = {
     "initializedcheck": False,
     "embedsignature": False,
     "autotestdict": False,
+    "freethreading_compatible": True,  # ARCHITECTURE.md says what that asks of an extension
 }
 
 SANITIZERS = {
@@ -103,6 +104,20 @@ class BuildExtensions(build_ext):
         LAST_SWITCHES.write_text(switches())
 
 
+class Package(Distribution):
+    """On free-threaded Python the extra `agent` comes without google-re2, which has no wheel for
+    it. No marker in pyproject.toml can tell that Python from the other."""
+
+    def parse_config_files(self, *arguments: Any, **options: Any) -> None:
+        super().parse_config_files(*arguments, **options)
+        if FREE_THREADED:
+            agent = [each for each in self.extras_require["agent"] if "google-re2" not in each]
+            self.extras_require = self.metadata.extras_require = {
+                **self.extras_require,
+                "agent": agent,
+            }
+
+
 def sanitizers() -> list[str]:
     """What turns the chosen sanitizers on; nothing when none is chosen."""
     return SANITIZERS[os.environ["GOSSIP_SANITIZE"]] if enabled("GOSSIP_SANITIZE") else []
@@ -167,6 +182,7 @@ if COMPILING & set(sys.argv) and missing():  # before anything takes its time
 
 setup(
     ext_modules=[extension(source) for source in sorted(glob("gossip/*.pyx"))],
+    distclass=Package,
     cmdclass={"build_ext": BuildExtensions},
     options={} if FREE_THREADED else {"bdist_wheel": {"py_limited_api": "cp311"}},
 )

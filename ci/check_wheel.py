@@ -12,7 +12,8 @@ import sys
 import zipfile
 from pathlib import PurePosixPath
 
-TAG = re.compile(r"-cp311-abi3-(many|musl)?linux")
+TAG = re.compile(r"-(?:cp311-abi3|cp(3\d+)-cp\1t)-(many|musl)?linux")
+STABLE = ".abi3.so"
 TOP = {"gossip", "gossip_command.py"}
 ALLOWED = {".so", ".py", ".pyi", ".toml"}
 PAGE = "gossip/servers/http/ui/"
@@ -27,9 +28,22 @@ NEEDED = (
 )
 
 
+def ending(wheel_name: str) -> str:
+    """How the names of the extensions must end. Free-threaded Python loads only those that name
+    its version, processor and C library."""
+    tag = TAG.search(wheel_name)
+    if tag is None or tag[1] is None:
+        return STABLE
+    processor = "aarch64" if "aarch64" in wheel_name else "x86_64"
+    return f".cpython-{tag[1]}t-{processor}-linux-{'musl' if tag[2] == 'musl' else 'gnu'}.so"
+
+
 def faults(wheel_name: str, names: list[str]) -> list[str]:
     """What is wrong with a wheel of this name and these files, one line each."""
-    found = [] if TAG.search(wheel_name) else [f"not a cp311-abi3 wheel: {wheel_name}"]
+    found = (
+        [] if TAG.search(wheel_name) else [f"neither cp311-abi3 nor free-threaded: {wheel_name}"]
+    )
+    end = ending(wheel_name)
     for name in names:
         path = PurePosixPath(name)
         if path.parts[0].endswith(".dist-info") or name.endswith("/"):
@@ -38,9 +52,10 @@ def faults(wheel_name: str, names: list[str]) -> list[str]:
             found.append(f"outside the package: {name}")
         elif not (path.suffix in ALLOWED or path.name == "py.typed" or name.startswith(PAGE)):
             found.append(f"does not belong in a wheel: {name}")
-        elif path.suffix == ".so" and not path.name.endswith(".abi3.so"):
-            found.append(f"not a stable ABI extension: {name}")
-    return found + [f"missing: {name}" for name in NEEDED if name not in names]
+        elif path.suffix == ".so" and not path.name.endswith(end):
+            found.append(f"not an extension for the Python of this wheel: {name}")
+    needed = [name.replace(STABLE, end) for name in NEEDED]
+    return found + [f"missing: {name}" for name in needed if name not in names]
 
 
 def main(path: str) -> int:

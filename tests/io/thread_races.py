@@ -22,6 +22,7 @@ import gossip
 from gossip import blocking
 from gossip._core import Swim
 from gossip._udp import Endpoint
+from tests.io import many_threads
 from tests.io.nodes import alive, next_of, node, stranger
 
 ROUNDS = 30
@@ -150,6 +151,8 @@ def main() -> None:
         asyncio.run(talk(keys))
     asyncio.run(live())
     talk_from_threads()
+    many_threads.use_one_node(2)
+    many_threads.close_amid_calls(6)
     print("the thread driver ran to its end")
 
 

@@ -72,3 +72,11 @@ def test_the_wheel_of_each_platform_is_checked(platform: str) -> None:
     name = f"gossip_core-1-cp311-abi3-{platform}.whl"
     assert check_wheel.faults(name, [*check_wheel.NEEDED, "gossip/"]) == []
     assert check_wheel.faults(name, [*check_wheel.NEEDED, "gossip_core.libs/x.so"]) != []
+
+
+def test_a_free_threaded_wheel_has_extensions_for_its_own_platform() -> None:
+    ending = ".cpython-314t-aarch64-linux-musl.so"
+    files = [name.replace(".abi3.so", ending) for name in check_wheel.NEEDED]
+    assert check_wheel.faults("gossip_core-1-cp314-cp314t-musllinux_1_2_aarch64.whl", files) == []
+    for other in ("cp315-cp315t-musllinux_1_2_aarch64", "cp314-cp314t-manylinux2014_aarch64"):
+        assert check_wheel.faults(f"gossip_core-1-{other}.whl", files) != []

@@ -363,6 +363,9 @@ class Swim:
     def send(self, name: bytes, payload: bytes, reliable: bool, now: int) -> int:
         """Sends a message to one member: over a stream if `reliable`, else in one datagram."""
 
+    def post(self, name: bytes, payload: bytes, now: int) -> None:
+        """Sends a message in one datagram, if it can. No event follows, which saves time."""
+
     def ask(self, name: bytes, payload: bytes, wait_ns: int, now: int) -> int:
         """Sends a question over a stream. The event "answered" brings the answer, and then "done"
         comes. Raises ValueError if the question is too long."""
@@ -625,6 +628,10 @@ class Records:
 
     def changed(self, prefix: bytes, owner: bytes | None, index: int) -> int:
         """The index of the last such change after `index`; 0: there is none."""
+
+    @property
+    def forgotten(self) -> int:
+        """Removals up to this index may have left no trace."""
 
     def spread(self, now: int) -> int:
         """Done when all changes that this node made were sent. Raises RuntimeError while another

@@ -15,6 +15,7 @@ import h2.connection
 import h2.events
 import h2.exceptions
 import pytest
+import uvloop
 
 import gossip
 from gossip.catalog import GRPC, HTTP, TCP, TTL, Alias, Health, Script, checks
@@ -126,6 +127,13 @@ async def test_a_script_says_how_a_service_is_by_its_exit_code(monkeypatch) -> N
         await run_script(["/nowhere/check"])
 
 
+def test_on_uvloop_a_script_has_pipes_and_no_other_descriptors() -> None:
+    with open(os.devnull) as inherited:
+        os.set_inheritable(inherited.fileno(), True)
+        script = f"echo said >/dev/stderr && test ! -e /dev/fd/{inherited.fileno()}"
+        assert uvloop.run(run_script(["/bin/sh", "-c", script])) == (WELL, "said")
+
+
 async def test_a_script_that_takes_too_long_ends_with_all_that_it_started() -> None:
     reading, writing = os.pipe()
     script = f"sleep 1000 & echo $! > /proc/{os.getpid()}/fd/{writing}; wait"
@@ -179,9 +187,9 @@ def test_the_status_changes_when_enough_looks_agree() -> None:
 @pytest.mark.parametrize(
     ("check", "said"),
     [
-        (Script("/bin/true"), "a script is a list"),
-        (Script([]), "a script is a list"),
-        (Script(["a\0"]), "a script is a list"),
+        (Script("/bin/true"), "a script must be a list"),
+        (Script([]), "a script must be a list"),
+        (Script(["a\0"]), "a script must be a list"),
         (Script(["x" * 70000]), "65536"),
         (GRPC("127.0.0.1"), "host:port"),
         (Alias(), "an alias needs"),

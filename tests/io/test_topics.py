@@ -104,7 +104,7 @@ async def test_a_caller_without_the_key_for_topics_learns_nothing_and_says_nothi
 @pytest.mark.parametrize(
     ("words", "logged"),
     [
-        (b"\xff" * 20, "no frame of topics"),
+        (b"\xff" * 20, "did not send a topic frame"),
         (frame(frames.MESSAGE, b"news", b"x"), "before it was accepted"),
         (frame(frames.HELLO, b"", b"[]"), "incomplete"),
         (Hello("a", "b", "other", 1, False).encode(), "another label"),
@@ -174,6 +174,22 @@ def test_topics_work_without_asyncio(monkeypatch):
             b.topic("news").publish(b"new")
             gaps.get(timeout=SECONDS_MAX)  # so `on_gap` may wait for the node
         assert [message.data for message in news] == [b"new"]
+
+
+@pytest.mark.parametrize("wrapped", [False, True], ids=["async def", "lambda"])
+def test_an_async_on_gap_is_awaited_without_asyncio(wrapped, monkeypatch):
+    gaps = queue.Queue()
+
+    async def reload():
+        await asyncio.sleep(0)
+        gaps.put("reloaded")
+
+    monkeypatch.setattr(bounds, "READER_BYTES", 0)
+    on_gap = (lambda: reload()) if wrapped else reload
+    with blocking_node("a", **ON) as a, a.topic("news", on_gap=on_gap) as news:
+        news.publish(b"old")
+        news.publish(b"new")
+        assert gaps.get(timeout=SECONDS_MAX) == "reloaded"
 
 
 async def test_a_member_that_was_not_told_who_has_topics_is_told(monkeypatch):

@@ -20,10 +20,10 @@ import gossip
 from gossip.agent.config.sources import gather
 from gossip.cli import connect
 from gossip.cli.main import main
+from tests.manual import block
 
 from ..io.nodes import own_loopback
 from ..io.test_command_agent import PROGRAM, run
-from ..io.test_pages import blocks
 from .pool import agent, program, proxy, rule, said, url_of
 
 LOOPS = ["asyncio"]
@@ -137,7 +137,7 @@ def test_the_process_leaves_no_core_dump() -> None:
         ("", "name a service"),
         ("web", "give --local or --upstream"),
         ("web --upstream db", "has no port"),
-        ("web --upstream a.b.c:1", "is no service"),
+        ("web --upstream a.b.c:1", "is not a service"),
         ("web --upstream db:70000", "port"),
         ("web --upstream db:1 --proxy-protocol", "need --local"),
         ("web --upstream db:1 --local 1", "circles"),
@@ -147,7 +147,7 @@ def test_the_process_leaves_no_core_dump() -> None:
         ("web --upstream db:1 -- no-such-program", "there is no program"),
         ("web.v2 --upstream db:1", "dot"),
         ("web --local 1 --wan 127.0.0.1", "need --gateway"),
-        ("web --gateway", "a gateway is no service"),
+        ("web --gateway", "a gateway cannot also be a service"),
         ("--gateway --wan 0.0.0.0:8443", "--wan-advertise"),
         ("--gateway --allow-network pods", "network"),
     ],
@@ -180,5 +180,5 @@ def test_the_patch_gives_the_agents_the_token_of_the_sidecar() -> None:
 
 def test_the_program_of_the_manual_runs() -> None:
     environment = {**os.environ, "GOSSIP_BIND": own_loopback()}
-    arguments = sys.executable, "-W", "error", "-c", blocks("docs/connect.md", "python")[0]
+    arguments = sys.executable, "-W", "error", "-c", block("docs/connect.md", "asyncio.run")
     assert subprocess.check_output(arguments, env=environment, timeout=60) == b"b'hello web'\n"

@@ -57,11 +57,11 @@ class Admission:
         try:
             allowed = await self._verdict(member)
         except TimeoutError:
-            name, text = printable(member.name), "accept_member did not answer about %s; refused"
+            name, text = printable(member.name), "accept_member did not answer for %s; refused"
             _log.error(text, name)
         except Exception:
             name = printable(member.name)
-            _log.exception("accept_member raised about %s; it is refused", name)
+            _log.exception("accept_member raised an exception for %s; it is refused", name)
         self._answer(member, allowed)
 
     async def _verdict(self, member: Member) -> bool:
@@ -118,7 +118,7 @@ class AdmissionAside(Admission):
         self._questions.put(question)
 
     def _leave_thread(self) -> None:
-        """It ends when it has answered what it was asked last."""
+        """The thread ends after it has answered its last question."""
         if self._questions is not None:
             self._questions.put(None)
             self._questions = None

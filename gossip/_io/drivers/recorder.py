@@ -25,7 +25,7 @@ class Recorder:
     """Writes the lines of `snapshot` to its file, from `start` until it is closed. Call `read`
     first.
 
-    A write that fails is tried again later, and the node runs on; the log has each cause once.
+    A write that fails is tried again later, and the node runs on; each cause is logged once.
     `clocks` is called every half second, because a clock may change without an event.
     """
 
@@ -56,7 +56,9 @@ class Recorder:
     def _read(self) -> tuple[Replayed, Snapshot]:
         path, rejoin = self._file.path, self._rejoin_after_leave
         if is_empty(path):
-            _log.warning("%s: the snapshot %s is empty: it knows only its seeds", self._node, path)
+            _log.warning(
+                "%s: the snapshot %s is empty: the node knows only its seeds", self._node, path
+            )
         try:
             data = self._file.read(SNAPSHOT_BYTES)
         except OSError as error:
@@ -74,17 +76,17 @@ class Recorder:
             _log.error(text, self._node, path, path)
             before, data = Replayed(), b""
         if before.foreign:
-            text = f"{path} is no snapshot, and was not changed; choose another name"
+            text = f"{path} is not a snapshot, and was not changed; choose another name"
             raise ConfigError({"snapshot_path": text})
         return before, Snapshot(before, len(data), rejoin_after_leave=rejoin)
 
     def start(self, reporter: Reporter) -> None:
-        """From now on it writes."""
+        """Starts writing."""
         self._reporter = reporter
         self._on_timer()
 
     def flush(self) -> None:
-        """Something was told: written now, if it is time."""
+        """Writes the pending lines, if they are due."""
         if self._timer is not None and self._writing is None:
             self._begin(self.snapshot.take(time.monotonic()))
 
@@ -124,13 +126,13 @@ class Recorder:
             self._timer = None
 
     def abandon(self) -> None:
-        """Closes the file without writing what waits."""
+        """Closes the file without writing pending changes."""
         self.silence()
         self._file.close()
 
     async def close(self) -> None:
-        """Writes what waits, and closes the file. If the disk hangs, this does not wait for it: the
-        file is closed when that write has ended."""
+        """Writes pending changes, and closes the file. If the disk hangs, this does not wait for
+        it: the file is closed when that write has ended."""
         if self._timer is None:
             return
         self.silence()
@@ -155,5 +157,5 @@ class Recorder:
 
 def _cause_of(error: BaseException) -> str:
     if isinstance(error, FileNotFoundError):
-        return "its folder is not there: make it"
+        return "its folder does not exist: create it"
     return getattr(error, "strerror", None) or str(error) or type(error).__name__

@@ -22,6 +22,9 @@ from gossip._io import bounds
 from gossip._io.closing import close_all
 from gossip._io.drivers.internal import InternalQueries
 from gossip._io.drivers.layer import Host
+from gossip._io.drivers.questions import notes
+from gossip._io.drivers.questions.answering import Answering
+from gossip._io.drivers.questions.asking import Asking
 from gossip._io.drivers.recorder import Recorder
 from gossip._io.handles.queries import Queries, Query
 from gossip._serf import conflict, testimony
@@ -31,7 +34,7 @@ from gossip._serf.layer import Layer
 from gossip._serf.snapshot import Lost, Replayed
 from gossip._serf.wire import WireError
 from gossip._text import printable
-from gossip._translate import packed
+from gossip._translate import CoreEvent, MemberlistEvent, packed
 from gossip.errors import GossipError
 from gossip.events import (
     Event,
@@ -84,7 +87,7 @@ class SerfLayer(Layer[Query]):
         self._running: Running | None = None
         self._file: StateFile | None = None
         if config.state:
-            from gossip._io.handles.state import Running, State  # only who wants it pays for it
+            from gossip._io.handles.state import Running, State  # imported only when needed
 
             self._running = Running(name)
             self.state = State(self._running, name)
@@ -96,9 +99,9 @@ class SerfLayer(Layer[Query]):
         self._before = Replayed()
 
     def attach(self, host: Host) -> None:
-        """The core is made and does not run yet."""
+        """Called when the core has been created, before it runs."""
         self._host = host
-        self.name = host.name  # at a free port it can be another one than before
+        self.name = host.name  # at a free port the name may have changed
         if self.state is not None:
             self.state.owner = sys.intern(host.name)  # no thread counts references to it
         self.attach_core(host.core, _LoopClock())
@@ -110,6 +113,7 @@ class SerfLayer(Layer[Query]):
 
                 self._file = StateFile(Path(self.config.state_path), self.records, host)
         self.answers = InternalQueries(host, self)
+        self.asking, self._answering = Asking(host), Answering(host)
         if self.config.snapshot_path is not None:
             self.recorder = Recorder(
                 Path(self.config.snapshot_path),
@@ -119,7 +123,7 @@ class SerfLayer(Layer[Query]):
             )
 
     async def prepare(self) -> None:
-        """The core is about to run. Raises ConfigError when a file cannot be read."""
+        """Called just before the core runs. Raises ConfigError when a file cannot be read."""
         if self._file is not None:
             await self._file.load()
         if self.recorder is not None:
@@ -129,6 +133,7 @@ class SerfLayer(Layer[Query]):
 
     def started(self) -> None:
         """The core runs."""
+        self._answering.start()
         if self._file is not None:
             self._file.start()
         if self.recorder is not None:
@@ -137,8 +142,10 @@ class SerfLayer(Layer[Query]):
             self._rejoining = self._host.loop.create_task(self._rejoin(before))
 
     async def close(self) -> None:
-        """The core has ended."""
+        """Called after the core has stopped."""
         await close_all(
+            self.asking.close,
+            self._answering.close,
             self.coalescer.close,
             *(() if self._running is None else (self._running.wake,)),
             self._asked.end_all,
@@ -161,9 +168,22 @@ class SerfLayer(Layer[Query]):
             self._file.silence()
 
     def abandon(self) -> None:
+        self.asking.close()
         for file in self.recorder, self._file:
             if file is not None:
                 file.abandon()
+
+    def take(self, told: CoreEvent) -> MemberlistEvent | None:
+        if told[0] != "message" or (note := notes.read(told[1])) is None:
+            return super().take(told)
+        _, _, ip, port, reliable, sender, stream = told
+        if note.kind == notes.Kind.QUESTION or (note.kind == notes.Kind.CANCEL and not reliable):
+            self._answering.hear(note, ip or b"", port, sender, stream)
+        elif note.kind in notes.REPLIES and not reliable:
+            self.asking.hear(note)
+        else:
+            return super().take(told)  # counts it, and closes its stream
+        return None
 
     def stats(self) -> dict[str, int]:
         failures = 0 if self.recorder is None else self.recorder.failures
@@ -248,10 +268,9 @@ class SerfLayer(Layer[Query]):
             self.recorder.snapshot.seen("clock", (self.serf.clocks()[0] - 1) & (2**64 - 1))
 
     async def _rejoin(self, before: Replayed) -> None:
-        """Calls the members of the snapshot in random order until one answers (Serf §16). Those
-        that are missing then, or had failed before, are called again and again, like members that
-        fail while the node runs.
-        """
+        """Calls the members of the snapshot in random order until one answers (Serf §16). Members
+        that are still missing then, or had failed before, are retried periodically, like members
+        that fail while the node runs."""
         reached, now = await self._reach_one(before), int(time.time())
         missing: dict[str, Lost] = {}
         for turn, (name, address) in enumerate(before.alive.items()):
@@ -268,7 +287,7 @@ class SerfLayer(Layer[Query]):
         self._host.pump()
 
     async def _reach_one(self, before: Replayed) -> bool:
-        known = list(before.alive)  # names alone: of 100,000 pairs the loop would feel the making
+        known = list(before.alive)  # only names: building 100,000 pairs would stall the loop
         core = self._host.core
         while known:
             name = known.pop(self._rng.below(len(known)))
@@ -325,7 +344,7 @@ class SerfLayer(Layer[Query]):
     async def testimonies(
         self, names: Iterable[str], about: str, timeout: float | None
     ) -> dict[str, Testimony]:
-        """Asks those of these members that know the question."""
+        """Asks those of these members that support the question."""
         knowing = [name for name in names if self._host.core.tells_run(encode_name(name))]
         payload = testimony.encode_request(about=about, call="" if about else self.name)
         queries = [
@@ -335,7 +354,7 @@ class SerfLayer(Layer[Query]):
         found: dict[str, Testimony] = {}
 
         async def read(query: Query) -> None:
-            async for answer in query:  # as they come: they are compared with the clock
+            async for answer in query:  # as they arrive, since they are compared with the clock
                 if isinstance(answer, QueryResponse):
                     with suppress(WireError):
                         name, payload = answer.node, answer.payload
@@ -366,7 +385,7 @@ class SerfLayer(Layer[Query]):
         verdict = conflict.count_votes(answers.values(), host.address)
         stays = verdict.stays(host.core.was_first)
         text = "%d of %d members know this node by its name; %s"
-        outcome = "it keeps it" if stays else "it closes: another node has the name"
+        outcome = "it keeps the name" if stays else "it closes: another node has the name"
         counts = (verdict.matching, verdict.answers)
         host.reporter.write(logging.ERROR, "vote", time.monotonic(), text, *counts, outcome)
         if not stays:

@@ -11,7 +11,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 import os
+import sys
 import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, ParamSpec, TypeVar, cast
@@ -34,6 +36,10 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 Work = Callable[[], Coroutine[Any, Any, None]]
+
+_WAIT_SECONDS = 0.25 if "t" in sys.abiflags else threading.TIMEOUT_MAX
+"""The longest single wait. A lock of free-threaded Python spins before it sleeps, and a signal that
+comes meanwhile is handled only after the wait."""
 
 
 class _Call(Generic[T]):
@@ -86,9 +92,12 @@ class _Call(Generic[T]):
 
     def wait(self, seconds: float | None) -> bool:
         """Whether it finished in time. Ctrl-C, or an error of a signal handler, ends the wait."""
-        if seconds is None:
-            return self._gate.acquire()
-        return self._gate.acquire(timeout=min(max(seconds, 0.0), threading.TIMEOUT_MAX))
+        left = math.inf if seconds is None else max(seconds, 0.0)
+        while not self._gate.acquire(timeout=min(left, _WAIT_SECONDS)):
+            left -= _WAIT_SECONDS
+            if left <= 0:
+                return False
+        return True
 
     def outcome(self) -> T:
         try:

@@ -63,6 +63,8 @@ async def talk(keys: list[bytes]) -> None:
         b = await stack.enter_async_context(node("b", a, **fields))
         await stack.enter_async_context(node("c", a, b, **fields))
         events = a.events()
+        # Before the flood, in which a starved node may lose its peers for minutes.
+        await next_of(events, gossip.PingCompleted)
         with stranger() as bare:
             for number in range(ROUNDS):
                 for name in range(20):
@@ -71,7 +73,6 @@ async def talk(keys: list[bytes]) -> None:
                 if keys:
                     a.keyring.add(keys[1])
                     a.keyring.remove(keys[1])
-        await next_of(events, gossip.PingCompleted)
 
 
 async def live_briefly(name: str, a: gossip.Memberlist) -> None:

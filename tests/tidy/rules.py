@@ -95,6 +95,7 @@ SHOWN = frozenset(
                 "_udp.keep_from_children",
             )
         ),
+        ("gossip/servers/dns/server.py", "gossip._dns.key_of"),
         ("gossip/servers/http/connections.py", "gossip._io.door.Door"),
         *(
             ("gossip/mesh/sockets.py", f"gossip._io.{name}")

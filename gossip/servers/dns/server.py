@@ -12,6 +12,7 @@ from typing import Any, Self, TypeAlias
 
 import gossip
 from gossip._closing import Closing
+from gossip._dns import key_of
 from gossip._guard import place_to_serve
 from gossip._io.door import Door, not_bound, streams
 from gossip.catalog import Catalog, Services
@@ -25,9 +26,6 @@ DEFAULT_ADDRESS = f"127.0.0.1:{DEFAULT_PORT}"
 
 READY_MAX = 512
 """Questions whose answers are kept until they change. A large service has large ones."""
-
-READY_BYTES = 512
-"""Longer questions are not kept."""
 
 CONNECTIONS_MAX = 256
 IDLE = 10.0
@@ -118,8 +116,8 @@ class Server(Closing):
         return known and wire.pack(packet[:2], known.question, known.answer, self._sample, udp=udp)
 
     def _known(self, packet: bytes) -> Known | None:
-        view = self._look()
-        known = self._ready.get(packet[2:])
+        view, key = self._look(), key_of(packet)
+        known = self._ready.get(key) if key else None
         if known is None or not known.holds(view):
             question = wire.read(packet)
             if question is None:
@@ -127,10 +125,13 @@ class Server(Closing):
             found = answer(question, view)
             topic = topic_of(question, found)
             known = Known(question, found, view, topic, view.catalog.index_of(topic))
-            if len(packet) <= READY_BYTES:
-                self._ready[packet[2:]] = known
+            if key:
+                self._ready[key] = known
             if len(self._ready) > READY_MAX:
                 del self._ready[next(iter(self._ready))]
+        elif not packet.startswith(known.question.asked, wire.HEAD_BYTES):  # another case
+            asked = packet[wire.HEAD_BYTES :][: len(known.question.asked)]
+            known = known._replace(question=known.question._replace(asked=asked))
         return known
 
     def _look(self) -> View:

@@ -24,6 +24,7 @@ because it was cut into fragments."""
 TCP_BYTES = 65_535
 
 ANSWERS_WITHOUT_EDNS = 3
+HEAD_BYTES = 12
 NAME_BYTES = 255
 LABEL_BYTES = 63
 ADDITIONAL_MAX = 4
@@ -131,7 +132,7 @@ Sample: TypeAlias = Callable[[Sequence[Found], int], Sequence[Found]]
 
 def read(packet: bytes) -> Question | None:
     """The question in a packet; None if it is not a question, and must not be answered."""
-    if len(packet) < _HEAD.size:
+    if len(packet) < HEAD_BYTES:
         return None
     _, flags, questions, answers, authorities, additional = _HEAD.unpack_from(packet)
     if flags & _RESPONSE:
@@ -142,10 +143,10 @@ def read(packet: bytes) -> Question | None:
     if questions != 1 or answers or authorities or additional > ADDITIONAL_MAX:
         return malformed
     try:
-        name, end = _name(packet, _HEAD.size)
+        name, end = _name(packet, HEAD_BYTES)
         kind, cls = struct.unpack_from(">HH", packet, end)
         end += 4
-        question = Question(name, kind, packet[_HEAD.size : end], flags)
+        question = Question(name, kind, packet[HEAD_BYTES:end], flags)
         for _ in range(additional):
             question, end = _additional(question, packet, end)
     except (IndexError, struct.error):
@@ -202,7 +203,7 @@ def pack(ident: bytes, question: Question, answer: Answer, sample: Sample, *, ud
     flags, found, wanted, needed, room, authority, edns = plan(question, answer, udp=udp)
     records: list[bytes] = []
     extras: dict[bytes, bytes] = {}
-    end = _HEAD.size + len(question.asked)
+    end = HEAD_BYTES + len(question.asked)
     for record, target, extra in sample(found, wanted) if len(found) > 1 else found:
         end += len(record)
         if extra:
@@ -228,7 +229,7 @@ def plan(question: Question, answer: Answer, *, udp: bool) -> Plan:
     if question.size is not None:
         more = (code >> 4) << 24 | (_SECURE if question.secure else 0)
         edns = b"\0" + _KIND.pack(Type.OPT, EDNS_BYTES, more, 0)
-    room = limit - _HEAD.size - len(question.asked) - len(authority) - len(edns)
+    room = limit - HEAD_BYTES - len(question.asked) - len(authority) - len(edns)
     wanted = min(len(found), most, room // _RECORD_BYTES_MIN + 1)
     if not whole:
         wanted = min(wanted, by_udp)

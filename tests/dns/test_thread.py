@@ -10,6 +10,7 @@ import threading
 import warnings
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -17,6 +18,7 @@ import gossip
 from gossip.catalog import Services, of_service
 from gossip.catalog.table import ANYTHING
 from gossip.servers.dns import Server
+from gossip.servers.dns.answers import answer
 from tests.catalog.nodes import SECONDS_MAX, node, services, until
 from tests.dns.test_repeater import drawn, question
 
@@ -147,6 +149,42 @@ async def test_it_stops_when_its_patience_with_the_loop_ends(monkeypatch):
         async with asyncio.timeout(SECONDS_MAX):
             while (await client.ask())[3] & 0xF != 2:
                 await asyncio.sleep(0)
+
+
+async def test_the_loop_rests_when_nobody_asks(monkeypatch):
+    monkeypatch.setattr("gossip.servers.dns.repeating.PATIENCE", 0.1)
+    async with services("a") as a, served(a) as client:
+        await a.register("web", address="10.0.0.1")
+        await client.repeated()
+        monkeypatch.setattr("gossip.servers.dns.repeating.UNUSED", 0.0)
+        repeating = client.server._repeating
+        async with asyncio.timeout(SECONDS_MAX):
+            while repeating._kept or repeating._repeater.allowed:
+                await asyncio.sleep(0)
+        await a.register("web", address="10.0.0.2")
+        a.look()
+        assert repeating._soon is None, "a change costs nothing either"
+        monkeypatch.setattr("gossip.servers.dns.repeating.UNUSED", 3600.0)
+        assert hosts(await client.repeated()) == [2]
+
+
+async def test_questions_that_waited_for_a_change_share_one_new_answer(monkeypatch):
+    """Each has a cookie and a case of its own, and the answer for a large service takes long."""
+    packets = [
+        question(f"{name}.service.consul", size=1232, options=b"\0\x0a\0\1" + bytes([number]))
+        for number, name in enumerate(["web", "WEB", "wEb"] * 10)
+    ]
+    async with services("a") as a, served(a) as client:
+        await a.register("web", address="10.0.0.1")
+        await client.repeated()
+        monkeypatch.setattr("gossip.servers.dns.server.answer", made := Mock(wraps=answer))
+        await a.register("web", address="10.0.0.2")
+        for packet in packets:
+            client.socket.send(packet)
+        replies = [await client.later() for _ in packets]
+        assert sorted(each[12:32] for each in replies) == sorted(each[12:32] for each in packets)
+        assert [hosts(each) for each in replies] == [[2]] * len(packets)
+        assert made.call_count == 1
 
 
 async def test_other_datacentres_are_asked_each_time_and_a_closed_node_fails():

@@ -36,6 +36,9 @@ CAUGHT_UP_MAX = 256
 PATIENCE = 1.0
 """Seconds for which the thread goes on without the loop: the core does not count all changes."""
 
+UNUSED = 10.0
+"""Seconds without a question after which all answers are dropped, so that the loop can rest."""
+
 
 class Repeating:
     """Takes over the reading of a socket.
@@ -69,6 +72,8 @@ class Repeating:
         self._beat: asyncio.Handle | None = None
         self._process = os.getpid()
         self._loop = asyncio.get_running_loop()
+        self._used_at = self._loop.time()
+        self._repeats = 0  # of the thread, at the last check
         self._passed, theirs = socket.socketpair(type=socket.SOCK_DGRAM)
         sockets = self._passed, theirs, datagrams.dup()
         thread = threading.Thread(
@@ -113,6 +118,7 @@ class Repeating:
 
     def offer(self, packet: bytes, known: Known) -> None:
         """The loop has this answer for a packet: the thread may give it from now on."""
+        self._used_at = self._loop.time()
         if self._keep(packet, known) and not self._repeater.allowed:
             self._check_soon()
 
@@ -157,14 +163,24 @@ class Repeating:
         self._members = members
         records = self._repeater.changes()[1]  # before the look, which has at least these
         try:
+            self._drop_unused()
             self._renew(self._look())
         finally:
             self._soon = None
-        self._repeater.allow(members + records, round(PATIENCE * 1e9))
+        self._repeater.allow(members + records, round(PATIENCE * 1e9) if self._kept else 0)
         if self._beat is not None:
             self._beat.cancel()
         self._beat = self._loop.call_later(PATIENCE / 4, self._check_soon)
         self._readable(CAUGHT_UP_MAX)
+
+    def _drop_unused(self) -> None:
+        """Without answers there are no checks, neither by the timer nor after a change."""
+        repeats = sum(self.repeated())
+        if repeats != self._repeats:
+            self._repeats, self._used_at = repeats, self._loop.time()
+        elif self._loop.time() - self._used_at > UNUSED:
+            for key in list(self._kept):
+                self._drop(key)
 
     def _renew(self, view: View) -> None:
         if self._checked == (view, view.catalog.index):

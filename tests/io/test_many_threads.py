@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import signal
 import threading
 
 import pytest
@@ -43,6 +44,19 @@ def test_only_the_loop_of_a_node_sends_an_answer_to_a_query(monkeypatch):
         query.respond(b"7")
         assert asked.responses() == {"a": b"7"}
         assert senders == {driver._thread}
+
+
+def test_a_signal_handler_may_answer_a_query():
+    with blocking_node("a") as a:
+        queries = a.events(gossip.QueryReceived, snapshot=False)
+        asked = a.query("load", timeout=SECONDS_MAX)
+        query = queries.get(timeout=SECONDS_MAX)
+        former = signal.signal(signal.SIGUSR1, lambda number, frame: query.respond(b"7"))
+        try:
+            signal.raise_signal(signal.SIGUSR1)
+        finally:
+            signal.signal(signal.SIGUSR1, former)
+        assert asked.responses() == {"a": b"7"}
 
 
 def test_two_threads_that_pause_the_garbage_collector_leave_it_on(monkeypatch):

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from gossip._io.drivers.admission import AdmissionAside
-from gossip._io.drivers.portal import Portal
+from gossip._io.drivers.portal import Portal, in_handler
 from gossip._io.drivers.thread import ThreadDriver
 from gossip.errors import ClosedError
 from gossip.keyring import Keyring
@@ -40,6 +40,13 @@ class ApartDriver(ThreadDriver):
 
     def tell(self, call: Callable[[], T]) -> T:
         return self._portal.here(super().tell, call)
+
+    def on_loop(self, call: Callable[[], None]) -> None:
+        if in_handler():  # it must not wait, so asyncio logs an error of the call
+            self.check()
+            self._portal.soon(call)
+        else:
+            self._portal.here(call)
 
     def put(self, call: Callable[[], T]) -> T:
         result = call()

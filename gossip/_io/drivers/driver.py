@@ -342,6 +342,10 @@ class Driver:
         self.pump()
         return result
 
+    def on_loop(self, call: Callable[[], None]) -> None:
+        """Like `tell`, for a call that pumps by itself, and that a signal handler may make."""
+        call()
+
     def put(self, call: Callable[[], T]) -> T:
         """Like `tell`, for a call that only queues something to be sent later. Any thread may call
         it."""

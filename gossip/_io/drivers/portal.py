@@ -357,8 +357,13 @@ def check_place(name: str) -> None:
     _check_handler(name)
 
 
+def in_handler() -> bool:
+    """Whether a signal handler is among the callers."""
+    return threading.current_thread() is threading.main_thread() and signals.handling()
+
+
 def _check_handler(name: str) -> None:
-    if threading.current_thread() is threading.main_thread() and signals.handling():
+    if in_handler():
         raise StateError(
             f"node {name} was called by a signal handler, which could wait for ever for the code "
             "it interrupted: raise SystemExit there, or set a flag"

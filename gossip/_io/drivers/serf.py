@@ -204,7 +204,7 @@ class SerfLayer(Layer[Query]):
 
     def _respond(self, handle: int, payload: bytes) -> None:
         # It writes a packet, which only the loop may do. In `gossip.blocking` any thread calls it.
-        self._host.tell(partial(super()._respond, handle, payload))
+        self._host.on_loop(partial(super()._respond, handle, payload))
 
     def entered(self) -> None:
         self._host.pump()

@@ -37,7 +37,8 @@ DIRECTIVES: dict[str, object] = {
     "initializedcheck": False,
     "embedsignature": False,
     "autotestdict": False,
-    "freethreading_compatible": True,  # ARCHITECTURE.md says what that asks of an extension
+    # ARCHITECTURE.md says what that asks of an extension. 3.13t turns the GIL on instead.
+    "freethreading_compatible": sys.version_info >= (3, 14),
 }
 
 SANITIZERS = {

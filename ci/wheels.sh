@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds what is published, into dist/: the sdist, from it a wheel for each processor and C library,
-# for CPython 3.11 and later and for each free-threaded one, and the wheels of engine/. To build only
+# for CPython 3.11 and later and for free-threaded 3.14, and the wheels of engine/. To build only
 # some: ABIS=3.14t PLATFORMS=x86_64-gnu ci/wheels.sh. ci/free_threaded.sh finds those Pythons.
 #
 # gcc compiles for glibc, because its code is the fastest. zig links against the names that old
@@ -9,7 +9,7 @@ arm='gcc-aarch64-linux-gnu libc6-dev-arm64-cross'
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-abis=${ABIS:-abi3 3.14t 3.15t}
+abis=${ABIS:-abi3 3.14t}
 platforms=${PLATFORMS:-x86_64-gnu aarch64-gnu x86_64-musl aarch64-musl}
 tools=$PWD/build/wheels/tools          # an environment of its own: nothing here is needed elsewhere
 made=$PWD/build/wheels/made

@@ -81,6 +81,11 @@ cdef class Worker:
         gossip_close_bell(&self.to_loop)
         gossip_close_bell(&self.to_thread)
 
+    def close(self):
+        """Frees the descriptors at once. Only the loop may call this, after the thread's end."""
+        gossip_close_bell(&self.to_loop)
+        gossip_close_bell(&self.to_thread)
+
     def fileno(self):
         """The descriptor that becomes readable when something waits in the core."""
         return self.to_loop.hear

@@ -191,6 +191,7 @@ static inline void gossip_close_bell(gossip_bell *bell)
         close(bell->hear);
     if (bell->ring >= 0 && bell->ring != bell->hear)
         close(bell->ring);
+    bell->hear = bell->ring = -1;
 }
 
 /* Makes the bell readable; it stays so until it is quieted. Eight bytes are what an eventfd takes. */

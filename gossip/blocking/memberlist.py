@@ -196,6 +196,7 @@ class Memberlist:
         )
         self._node = node = self._twin._made_of(config, parts)
         self._pipes: WeakSet[Pipe[Any]] = WeakSet()
+        self._forgotten: weakref.finalize[[], Memberlist] | None = None
         self._portal.serve(node.name, partial(_end, node, self._pipes))
 
     # Life.
@@ -210,8 +211,8 @@ class Memberlist:
             raise
         portal.rename(node.name)
         uncount(self)
-        forgotten = weakref.finalize(self, portal.end_soon)
-        forgotten.atexit = False  # the portal sees to that
+        self._forgotten = weakref.finalize(self, portal.end_soon)
+        self._forgotten.atexit = False  # the portal sees to that
         return self
 
     def close(self, *, timeout: float | None = None) -> None:
@@ -225,6 +226,8 @@ class Memberlist:
         limit = bounds.LOOP_END_SECONDS if timeout is None else timeout
         if not self._portal.end(limit):
             raise TimeoutExpired(f"node {self.name} was not closed within {limit:g} s")
+        if self._forgotten is not None:
+            self._forgotten.detach()  # it would keep the node for one more garbage collection
 
     def __enter__(self: M) -> M:
         if not self.config.handle_signals:

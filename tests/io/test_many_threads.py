@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import os
 import signal
 import threading
 
@@ -57,6 +58,13 @@ def test_a_signal_handler_may_answer_a_query():
         finally:
             signal.signal(signal.SIGUSR1, former)
         assert asked.responses() == {"a": b"7"}
+
+
+def test_a_closed_node_does_not_keep_descriptors_until_it_is_collected():
+    with blocking_node("a") as a:
+        bell = a._node._driver._worker.fileno()
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        os.fstat(bell)
 
 
 def test_two_threads_that_pause_the_garbage_collector_leave_it_on(monkeypatch):

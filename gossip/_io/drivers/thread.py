@@ -93,8 +93,8 @@ class ThreadDriver(Driver):
     def _close_packets(self) -> None:
         self.loop.remove_reader(self._worker.fileno())
         _threads.discard(self)
-        if self._stop is not None:
-            self._stop()
+        if self._stop is None or self._stop():
+            self._worker.close()  # the garbage collector may come hundreds of nodes later
 
     def forked(self) -> None:
         # The thread exists only in the parent, which owns the descriptors.
@@ -193,12 +193,14 @@ def _serve(worker: Worker, name: str, patience: float) -> None:
             _log.warning("%s: its event loop runs again, and the node answers again", name)
 
 
-def _stop(worker: Worker, thread: threading.Thread, process: int) -> None:
-    """Ends the thread; it needs a moment and the GIL to end. A forked child has no such thread."""
+def _stop(worker: Worker, thread: threading.Thread, process: int) -> bool:
+    """Ends the thread, and returns whether it has ended; it needs a moment and the GIL for that. A
+    forked child has no such thread."""
     if process != os.getpid():
-        return
+        return False
     worker.stop()
     if thread is not threading.current_thread():
         thread.join(bounds.THREAD_STOP_SECONDS)
         if thread.is_alive():
             _log.error("%s did not end within %g s", thread.name, bounds.THREAD_STOP_SECONDS)
+    return not thread.is_alive()

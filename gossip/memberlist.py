@@ -229,6 +229,7 @@ class Memberlist:
     async def close(self) -> None:
         """Stops at once, without leaving: the other members will mark this node as failed.
 
+        A `Node` first waits up to a second for members that have yet to fetch a reply from it.
         Does nothing if the node is closed already.
         """
         driver = self._driver

@@ -154,7 +154,7 @@ class Node(Memberlist):
     async def close(self) -> None:
         """Stops at once, without leaving: the other members will mark this node as failed.
 
-        If a member has yet to fetch a reply of this node, it first gets up to a second for that.
+        A `Node` first waits up to a second for members that have yet to fetch a reply from it.
         Does nothing if the node is closed already.
         """
         try:

@@ -218,6 +218,7 @@ class Memberlist:
     def close(self, *, timeout: float | None = None) -> None:
         """Stops at once, without leaving: the other members will mark this node as failed.
 
+        A `Node` first waits up to a second for members that have yet to fetch a reply from it.
         Does nothing if the node is closed already.
 
         Raises:

@@ -1,10 +1,12 @@
 """What a node costs the web service that it runs in.
 
-    python -m bench.web_times              # needs wrk, and pip install uvicorn uvloop httptools
+    python -m bench.web_times              # needs pip install uvicorn uvloop httptools
 
-One uvicorn worker answers on one core. In turn it runs without a node, and with a node that is one
-of 50 members and picks an instance of a service for each request. The other 49 members and wrk
-share the other core. The pool is first at rest; then one member restarts every half second.
+Four uvicorn workers take turns on one core. Two have no node, so their ratio shows the noise. Two
+have a node in a pool of 50 members, and one of these picks an instance of a service for each
+request. The turns are short, because the speed of a virtual machine drifts by more than a node
+costs. The client and the pool share the other core. The pool is first at rest; then one member
+restarts every half second.
 """
 
 from __future__ import annotations
@@ -14,13 +16,13 @@ import asyncio
 import itertools
 import logging
 import os
-import re
 import socket
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
-from statistics import median
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
+from statistics import mean, quantiles
 from typing import Any
 
 import uvicorn
@@ -29,10 +31,15 @@ import uvloop
 import gossip
 from gossip.catalog import Services
 
-MEMBERS, CONNECTIONS, RESTART_SECONDS = 50, 4, 0.5
+MEMBERS, CONNECTIONS, RESTART_SECONDS, TURN_SECONDS = 50, 4, 0.5, 0.1
 KEY = bytes(range(32))
-MICROSECONDS = {"us": 1, "ms": 1e3, "s": 1e6}
-KINDS = "without a node", "with a node"
+REQUEST = b"GET / HTTP/1.1\r\nHost: web\r\n\r\n"
+KINDS = {
+    "plain": "without a node",
+    "control": "without a node, again",
+    "node": "with a node",
+    "pick": "with a node, and pick",
+}
 
 
 @asynccontextmanager
@@ -53,17 +60,16 @@ def application(pick: Callable[[str], object]) -> Any:
     return answer
 
 
-async def serve(seed: str) -> None:
-    """The web service, with a node if there is a seed. It prints its port, and ends with its
-    standard input."""
+async def serve(kind: str, seed: str) -> None:
+    """The web service. It prints its port, and ends with its standard input."""
     async with AsyncExitStack() as stack:
         pick: Callable[[str], object] = {"db": True}.get
-        if seed:
-            _, services = await stack.enter_async_context(member("web", [seed]))
+        if kind in ("node", "pick"):
+            _, services = await stack.enter_async_context(member(kind, [seed]))
             async for instances in services.watch("db"):
-                if len(instances) >= MEMBERS - 2:  # one may be restarting
+                if len(instances) >= MEMBERS - 3:  # one may be restarting
                     break
-            pick = services.pick
+            pick = services.pick if kind == "pick" else pick
         config = uvicorn.Config(
             application(pick), http="httptools", lifespan="off", log_level="error"
         )
@@ -73,96 +79,115 @@ async def serve(seed: str) -> None:
         await server.serve([listener])
 
 
-async def load(port: int, seconds: int) -> tuple[float, float]:
-    """Requests a second, and the p99 of their times in microseconds."""
-    options = "--latency", "-t1", f"-c{CONNECTIONS}", f"-d{seconds}", f"http://127.0.0.1:{port}/"
-    wrk = await asyncio.create_subprocess_exec("wrk", *options, stdout=subprocess.PIPE)
-    report = (await wrk.communicate())[0].decode()
-    rate = re.search(r"Requests/sec: *([\d.]+)", report)
-    p99 = re.search(r"99% *([\d.]+)(\w+)", report)
-    if not rate or not p99 or "Non-2xx" in report or "Socket errors" in report:
-        raise RuntimeError(f"wrk reports:\n{report}")
-    return float(rate[1]), float(p99[1]) * MICROSECONDS[p99[2]]
+async def keep_pool(restarting: bool) -> None:
+    """The other members, each with an instance of the service `db`. It prints the seed, and ends
+    with its standard input."""
+    # The client shares this core, and would count our work as the latency of the web service.
+    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+    seeds: list[str] = []
+    members = [AsyncExitStack() for _ in range(MEMBERS - 2)]
 
-
-async def one_run(seed: str, core: int, seconds: int) -> tuple[float, float]:
-    command = "taskset", "-c", str(core), sys.executable, "-P", __file__, "--serve", seed
-    server = await asyncio.create_subprocess_exec(
-        *command, stdin=subprocess.PIPE, stdout=subprocess.PIPE
-    )
-    assert server.stdin
-    assert server.stdout
-    try:
-        port = int(await server.stdout.readline())
-        await load(port, 2)  # the news of its join ends meanwhile
-        return await load(port, seconds)
-    finally:
-        server.stdin.close()
-        await server.wait()
-
-
-class Pool:
-    """The other members. Each has an instance of the service `db`."""
-
-    def __init__(self) -> None:
-        self.seeds: list[str] = []
-        self._members: dict[int, AsyncExitStack] = {}
-
-    async def start(self, number: int) -> None:
-        stack = self._members[number] = AsyncExitStack()
-        node, services = await stack.enter_async_context(member(f"db-{number}", self.seeds))
+    async def restart(number: int) -> None:
+        await members[number].aclose()
+        node, services = await members[number].enter_async_context(member(f"db-{number}", seeds))
         await services.register("db", port=5432)
-        self.seeds = self.seeds or [str(node.address)]
+        seeds[:] = seeds or [str(node.address)]
 
-    async def restart(self, number: int) -> None:
-        await self._members[number].aclose()
-        await self.start(number)
-
-    async def keep_restarting(self) -> None:
-        async with asyncio.TaskGroup() as restarts:
-            for number in itertools.cycle(range(1, MEMBERS - 1)):  # all but the seed
-                restarts.create_task(self.restart(number))
-                await asyncio.sleep(RESTART_SECONDS)
-
-    async def close(self) -> None:
-        await asyncio.gather(*(each.aclose() for each in self._members.values()))
-
-
-async def compare(title: str, seed: str, core: int, given: argparse.Namespace) -> None:
-    runs: dict[str, list[tuple[float, float]]] = {kind: [] for kind in KINDS}
-    for _ in range(given.rounds):
-        for kind, its_seed in zip(KINDS, ("", seed), strict=True):
-            runs[kind].append(await one_run(its_seed, core, given.seconds))
-    print(title)
-    for at, what in enumerate(("requests a second", "p99, us")):
-        without, with_ = ([run[at] for run in runs[kind]] for kind in KINDS)
-        for kind, values in zip(KINDS, (without, with_), strict=True):
-            spread = f"{min(values):,.0f} to {max(values):,.0f}"
-            print(f"  {what:20}{kind:16}{median(values):8,.0f}  ({spread})")
-        print(f"  {what:20}{'ratio':16}{median(with_) / median(without):8.3f}", flush=True)
+    for number in range(len(members)):
+        await restart(number)
+    print(seeds[0], flush=True)
+    ended = asyncio.create_task(asyncio.to_thread(sys.stdin.read))
+    async with asyncio.TaskGroup() as restarts:
+        numbers = itertools.cycle(range(1, len(members)))  # all but the seed
+        while restarting and not ended.done():
+            restarts.create_task(restart(next(numbers)))
+            await asyncio.sleep(RESTART_SECONDS)
+    await ended
+    await asyncio.gather(*(each.aclose() for each in members))
 
 
-async def measure(given: argparse.Namespace) -> None:
-    server_core, own_core = sorted(os.sched_getaffinity(0))[:2]
-    os.sched_setaffinity(0, {own_core})
-    pool = Pool()
-    async with AsyncExitStack() as stack:
-        stack.push_async_callback(pool.close)
-        for number in range(MEMBERS - 1):
-            await pool.start(number)
-        await compare("at rest", pool.seeds[0], server_core, given)
-        stack.callback(asyncio.create_task(pool.keep_restarting()).cancel)
-        await compare("while members restart", pool.seeds[0], server_core, given)
+@contextmanager
+def child(*options: str) -> Iterator[tuple[int, str]]:
+    """Runs this file in another role. Gives its process id and the line that it prints."""
+    command = sys.executable, "-P", __file__, *options
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as it:
+        assert it.stdout
+        yield it.pid, it.stdout.readline().strip()
+        it.communicate()
+
+
+def move(pid: int, cores: set[int]) -> None:
+    for thread in os.listdir(f"/proc/{pid}/task"):
+        with suppress(ProcessLookupError):
+            os.sched_setaffinity(int(thread), cores)
+
+
+def load(port: int) -> list[float]:
+    """Keeps a request open on each connection for one turn. Returns the seconds that each took."""
+    times: list[float] = []
+    with ExitStack() as stack:
+        began = {
+            stack.enter_context(socket.create_connection(("127.0.0.1", port))): 0.0
+            for _ in range(CONNECTIONS)
+        }
+        end = time.perf_counter() + TURN_SECONDS
+        for connection in itertools.cycle(began):
+            if began[connection]:
+                receive(connection)
+                times.append(time.perf_counter() - began[connection])
+            began[connection] = time.perf_counter()
+            if began[connection] > end:
+                break
+            connection.sendall(REQUEST)
+    return times
+
+
+def receive(connection: socket.socket) -> None:
+    answer = b""
+    while not answer.endswith(b"\r\n\r\nok") and (more := connection.recv(1000)):
+        answer += more
+    if not answer.startswith(b"HTTP/1.1 200"):
+        raise RuntimeError(f"the web service answers {answer!r}")
+
+
+def compare(seed: str, core: int, rounds: int) -> None:
+    times: dict[str, list[float]] = {kind: [] for kind in KINDS}
+    order = [*itertools.chain(*itertools.permutations(KINDS))]
+    for _ in range(rounds):  # new processes, since their layouts in memory differ in speed
+        with ExitStack() as stack:
+            workers = {kind: stack.enter_context(child("--serve", kind, seed)) for kind in KINDS}
+            time.sleep(2)  # the news of their joins ends meanwhile
+            for kind in order:
+                pid, port = workers[kind]
+                move(pid, {core})
+                times[kind] += load(int(port))
+                move(pid, os.sched_getaffinity(0))  # or its node would slow down the next worker
+    seconds = rounds * order.count("plain") * TURN_SECONDS
+    rate = {kind: len(its) / seconds for kind, its in times.items()}
+    p99 = {kind: quantiles(its, n=100)[-1] * 1e6 for kind, its in times.items()}
+    for kind, title in KINDS.items():
+        share = rate[kind] / mean((rate["plain"], rate["control"]))
+        print(f"  {title:24}{rate[kind]:7,.0f} a second ({share:6.1%}), p99 {p99[kind]:,.0f} us")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=7)
-    parser.add_argument("--seconds", type=int, default=4, help="of each run")
-    parser.add_argument("--serve", help=argparse.SUPPRESS)
+    parser.add_argument("--rounds", type=int, default=16, help="each takes half a minute")
+    parser.add_argument("--serve", nargs=2, help=argparse.SUPPRESS)
+    parser.add_argument("--pool", help=argparse.SUPPRESS)
     given = parser.parse_args()
     logging.getLogger("gossip").setLevel(logging.ERROR)
-    uvloop.run(measure(given) if given.serve is None else serve(given.serve))
+    if given.serve:
+        uvloop.run(serve(*given.serve))
+    elif given.pool:
+        uvloop.run(keep_pool(given.pool == "restarting"))
+    else:
+        server_core, own_core = sorted(os.sched_getaffinity(0))[:2]
+        os.sched_setaffinity(0, {own_core})
+        for state in "at rest", "restarting":
+            print(f"The pool is {state}:", flush=True)
+            with child("--pool", state) as (_, seed):
+                compare(seed, server_core, given.rounds)
 
 
 if __name__ == "__main__":

@@ -21,36 +21,26 @@ from gossip._core cimport (
     swim_member_changes,
     swim_record_changes,
 )
+from gossip._system cimport (
+    MSG_DONTWAIT,
+    MSG_NOSIGNAL,
+    POLLIN,
+    POLLNVAL,
+    gossip_datagram,
+    gossip_poll,
+    gossip_receive,
+    gossip_send,
+    iovec,
+    pollfd,
+    pthread_mutex_init,
+    pthread_mutex_lock,
+    pthread_mutex_t,
+    pthread_mutex_unlock,
+)
 from gossip._udp cimport monotonic_ns
 
-cdef extern from "<pthread.h>" nogil:
-    ctypedef struct pthread_mutex_t:
-        pass
-    int pthread_mutex_init(pthread_mutex_t* mutex, void* attributes)
-    int pthread_mutex_lock(pthread_mutex_t* mutex)
-    int pthread_mutex_unlock(pthread_mutex_t* mutex)
-
-cdef extern from "system.h" nogil:
-    cdef struct iovec:
-        void* iov_base
-        size_t iov_len
-    cdef struct msghdr:
-        void* msg_name
-        unsigned int msg_namelen
-        iovec* msg_iov
-        size_t msg_iovlen
-    cdef struct pollfd:
-        int fd
-        short events
-        short revents
-    ctypedef struct gossip_datagram:
-        msghdr msg_hdr
-        unsigned int msg_len
-    int POLLIN, POLLNVAL, MSG_DONTWAIT, MSG_NOSIGNAL
+cdef extern from "<sys/socket.h>" nogil:
     ssize_t send(int fd, const void* data, size_t size, int flags)
-    int gossip_receive(int fd, gossip_datagram* datagrams, unsigned int count)
-    int gossip_send(int fd, gossip_datagram* datagrams, unsigned int count)
-    int gossip_poll(pollfd* fds, unsigned int count, int64_t ns)
 
 cdef enum:
     HEAD = 12                   # bytes of the header

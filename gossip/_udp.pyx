@@ -31,6 +31,19 @@ from gossip._core cimport (
     swim_send_failed,
     swim_tick,
 )
+from gossip._system cimport (
+    MSG_DONTWAIT,
+    MSG_NOSIGNAL,
+    gossip_datagram,
+    gossip_receive,
+    gossip_send,
+    iovec,
+    msghdr,
+    pthread_mutex_init,
+    pthread_mutex_lock,
+    pthread_mutex_t,
+    pthread_mutex_unlock,
+)
 
 cdef extern from "<time.h>" nogil:      # posix.time names <sys/time.h>, which need not bring it
     cdef struct timespec:
@@ -43,27 +56,11 @@ cdef extern from "<sys/socket.h>" nogil:
     ctypedef unsigned short sa_family_t
     cdef struct sockaddr:
         sa_family_t sa_family
-    cdef struct iovec:
-        void* iov_base
-        size_t iov_len
-    cdef struct msghdr:
-        void* msg_name
-        unsigned int msg_namelen
-        iovec* msg_iov
-        size_t msg_iovlen
-        void* msg_control
-        size_t msg_controllen
-        int msg_flags
     ssize_t sendmsg(int fd, const msghdr* message, int flags)
     int socket(int family, int kind, int protocol)
-    int AF_INET, AF_INET6, AF_UNIX, SOCK_DGRAM, MSG_DONTWAIT, MSG_NOSIGNAL
+    int AF_INET, AF_INET6, AF_UNIX, SOCK_DGRAM
 
 cdef extern from "<pthread.h>" nogil:
-    ctypedef struct pthread_mutex_t:
-        pass
-    int pthread_mutex_init(pthread_mutex_t* mutex, void* attributes)
-    int pthread_mutex_lock(pthread_mutex_t* mutex)
-    int pthread_mutex_unlock(pthread_mutex_t* mutex)
     int pthread_atfork(void (*prepare)() noexcept nogil, void (*parent)() noexcept nogil,
                        void (*child)() noexcept nogil)
 
@@ -84,12 +81,7 @@ cdef extern from "<netinet/in.h>" nogil:
     uint16_t ntohs(uint16_t)
 
 cdef extern from "system.h" nogil:
-    ctypedef struct gossip_datagram:
-        msghdr msg_hdr
-        unsigned int msg_len
     int GOSSIP_KEEPS_ERRORS
-    int gossip_receive(int fd, gossip_datagram* datagrams, unsigned int count)
-    int gossip_send(int fd, gossip_datagram* datagrams, unsigned int count)
     bint gossip_keep_errors(int fd, bint ipv6)
     int gossip_next_error(int fd, sockaddr_in6* peer)
 

@@ -11,6 +11,7 @@ from libc.stdint cimport INT64_MAX, int64_t
 cimport cython
 
 from gossip._core cimport Swim, lock_release, lock_take, swim_has_output, swim_next_deadline
+from gossip._system cimport POLLIN, POLLNVAL, POLLOUT, gossip_poll, pollfd
 from gossip._udp cimport UNDONE_, Endpoint, monotonic_ns
 
 cdef extern from *:
@@ -23,13 +24,6 @@ cdef extern from *:
     int64_t gossip_load(int64_t* at) noexcept nogil
     void gossip_store(int64_t* at, int64_t value) noexcept nogil
 
-cdef extern from "<poll.h>" nogil:
-    cdef struct pollfd:
-        int fd
-        short events
-        short revents
-    int POLLIN, POLLNVAL, POLLOUT
-
 cdef extern from "system.h" nogil:
     ctypedef struct gossip_bell:
         int hear
@@ -38,7 +32,6 @@ cdef extern from "system.h" nogil:
     void gossip_close_bell(gossip_bell* bell)
     void gossip_ring(const gossip_bell* bell)
     void gossip_quiet(const gossip_bell* bell)
-    int gossip_poll(pollfd* fds, unsigned int count, int64_t ns)
 
 
 @cython.final

@@ -1,0 +1,36 @@
+# The parts of system.h, and of the headers that it includes, that several extensions use.
+
+from libc.stdint cimport int64_t
+
+cdef extern from "<pthread.h>" nogil:
+    ctypedef struct pthread_mutex_t:
+        pass
+    int pthread_mutex_init(pthread_mutex_t* mutex, void* attributes)
+    int pthread_mutex_lock(pthread_mutex_t* mutex)
+    int pthread_mutex_unlock(pthread_mutex_t* mutex)
+
+cdef extern from "system.h" nogil:
+    cdef struct iovec:
+        void* iov_base
+        size_t iov_len
+    cdef struct msghdr:
+        void* msg_name
+        unsigned int msg_namelen
+        iovec* msg_iov
+        size_t msg_iovlen
+        void* msg_control
+        size_t msg_controllen
+        int msg_flags
+    ctypedef struct gossip_datagram:
+        msghdr msg_hdr
+        unsigned int msg_len
+    int MSG_DONTWAIT, MSG_NOSIGNAL
+    int gossip_receive(int fd, gossip_datagram* datagrams, unsigned int count)
+    int gossip_send(int fd, gossip_datagram* datagrams, unsigned int count)
+
+    cdef struct pollfd:
+        int fd
+        short events
+        short revents
+    int POLLIN, POLLNVAL, POLLOUT
+    int gossip_poll(pollfd* fds, unsigned int count, int64_t ns)

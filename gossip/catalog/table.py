@@ -135,11 +135,9 @@ class Catalog:
     def services(self) -> dict[str, list[str]]:
         """The names of all services, each with all tags of its instances."""
         tags: dict[str, set[str]] = {}
-        for topic in sorted(topic for topic in self._places if topic[0] == "service"):
-            for owner, id in sorted(self._places[topic]):
-                if self._is_complete(owner, id):  # making its `Instance` would cost much more
-                    service = self._services[owner][id]
-                    tags.setdefault(service.name, set()).update(service.tags)
+        for name in sorted(name for kind, name in self._places if kind == "service"):
+            for instance in self.find(name):
+                tags.setdefault(instance.name, set()).update(instance.tags)
         return {name: sorted(each) for name, each in tags.items()}
 
     def hosts(self) -> list[Host]:
@@ -169,18 +167,14 @@ class Catalog:
         """For how many seconds its services keep their health after it has crashed."""
         return max((each.grace for each in self._services.get(owner, {}).values()), default=0)
 
-    def _is_complete(self, owner: str, id: str) -> bool:
-        """False while its node, or a check that was registered with it, is not known here yet."""
-        known, needed = self._checks_of.get((owner, id), {}), self._services[owner][id].check_ids
-        return owner in self._hosts and known.keys() >= set(needed)
-
     def _instance(self, owner: str, id: str) -> Instance | None:
+        """None while its node, or a check that was registered with it, is not known here yet."""
         if (made := self._made.get((owner, id))) is not None:
             return made
-        if not self._is_complete(owner, id):
-            return None
-        service, host = self._services[owner][id], self._hosts[owner]
+        service, host = self._services[owner][id], self._hosts.get(owner)
         own = self._checks_of.get((owner, id), {})
+        if host is None or not own.keys() >= set(service.check_ids):
+            return None
         of_host = self._checks_of.get((owner, ""), {})
         checks = *of_host.values(), *(own[each] for each in sorted(own))
         made = self._made[owner, id] = Instance(service, host, (*host.own_checks, *checks))

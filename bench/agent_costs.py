@@ -107,17 +107,23 @@ def of_services(count: int) -> Costs:
     names = ["web" if number % 5 == 0 else f"service-{number}" for number in range(count)]
     with agent([{"name": name, "id": f"{at}", "port": 80} for at, name in enumerate(names)]) as a:
 
-        def change(number: int) -> None:
-            a.ask("PUT", "agent/service/register", json.dumps({"Name": "db", "Port": number}))
-            a.resolve("web")
+        def after_change(ask: Callable[[], object]) -> str:
+            def work(number: int) -> None:
+                a.ask("PUT", "agent/service/register", json.dumps({"Name": "db", "Port": number}))
+                ask()
 
+            return a.cost(work, ROUNDS)
+
+        time.sleep(1)  # it prepares the news of its web page after it has begun to serve
         start = shown(a.seconds())
         a.resolve("web")
         return {
             "its start": start,
             "memory": a.memory(),
-            "list all": a.cost(lambda _: a.ask("GET", "catalog/services")),
-            "change one, then ask DNS for a large other one": a.cost(change, ROUNDS),
+            "change one, then list all": after_change(lambda: a.ask("GET", "catalog/services")),
+            "change one, then ask DNS for a large other one": after_change(
+                lambda: a.resolve("web")
+            ),
         }
 
 

@@ -154,10 +154,13 @@ def of_clients(count: int) -> Costs:
             for client in clients:
                 assert b'"MQ=="' in client.getresponse().read()
 
-        a.ask("GET", "status/peers")
+        def write(number: int) -> None:
+            a.ask("PUT", "kv/other", f"{number}")
+
+        a.cost(write, ROUNDS)  # meanwhile it reads the questions of the clients
         return {
             "memory": a.memory(),
-            "change another key": a.cost(lambda at: a.ask("PUT", "kv/other", f"{at}"), ROUNDS),
+            "change another key": a.cost(write, ROUNDS),
             "change their key, and answer all": a.cost(wake),
         }
 

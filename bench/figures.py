@@ -107,7 +107,7 @@ class Figures:
 
     def table(self) -> list[str]:
         """Lines of a Markdown table."""
-        head = ["| what | target | measured | margin | held at | |", "|---|---|---|---|---|---|"]
+        head = ["| what | target | measured | margin | gate | |", "|---|---|---|---|---|---|"]
         return head + [row.line() for row in self.rows()]
 
     def missed(self) -> set[str]:

@@ -6,7 +6,7 @@ Four uvicorn workers take turns on one core. Two have no node, so their ratio sh
 have a node in a pool of 50 members, and one of these picks an instance of a service for each
 request. The turns are short, because the speed of a virtual machine drifts by more than a node
 costs. The client and the pool share the other core. The pool is first at rest; then one member
-restarts every half second.
+restarts every half second. A worker that is far from 100 % busy has waited for the client.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
 from statistics import mean, quantiles
+from struct import pack
 from typing import Any
 
 import uvicorn
@@ -32,6 +33,7 @@ import gossip
 from gossip.catalog import Services
 
 MEMBERS, CONNECTIONS, RESTART_SECONDS, TURN_SECONDS = 50, 4, 0.5, 0.1
+PATIENCE = 60
 KEY = bytes(range(32))
 REQUEST = b"GET / HTTP/1.1\r\nHost: web\r\n\r\n"
 KINDS = {
@@ -66,9 +68,10 @@ async def serve(kind: str, seed: str) -> None:
         pick: Callable[[str], object] = {"db": True}.get
         if kind in ("node", "pick"):
             _, services = await stack.enter_async_context(member(kind, [seed]))
-            async for instances in services.watch("db"):
-                if len(instances) >= MEMBERS - 3:  # one may be restarting
-                    break
+            async with asyncio.timeout(PATIENCE):
+                async for instances in services.watch("db"):
+                    if len(instances) >= MEMBERS - 3:  # one may be restarting
+                        break
             pick = services.pick if kind == "pick" else pick
         config = uvicorn.Config(
             application(pick), http="httptools", lifespan="off", log_level="error"
@@ -97,12 +100,15 @@ async def keep_pool(restarting: bool) -> None:
         await restart(number)
     print(seeds[0], flush=True)
     ended = asyncio.create_task(asyncio.to_thread(sys.stdin.read))
+    count, begun = 0, time.monotonic()
     async with asyncio.TaskGroup() as restarts:
         numbers = itertools.cycle(range(1, len(members)))  # all but the seed
         while restarting and not ended.done():
             restarts.create_task(restart(next(numbers)))
+            count += 1
             await asyncio.sleep(RESTART_SECONDS)
     await ended
+    print(f"  {count} restarts in {time.monotonic() - begun:.0f} s", file=sys.stderr)
     await asyncio.gather(*(each.aclose() for each in members))
 
 
@@ -112,8 +118,20 @@ def child(*options: str) -> Iterator[tuple[int, str]]:
     command = sys.executable, "-P", __file__, *options
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as it:
         assert it.stdout
-        yield it.pid, it.stdout.readline().strip()
-        it.communicate()
+        line = it.stdout.readline().strip()
+        if not line:
+            raise RuntimeError(f"{options} did not start")
+        try:
+            yield it.pid, line
+            it.communicate(timeout=PATIENCE)
+        finally:
+            it.kill()
+    if it.returncode:
+        raise RuntimeError(f"{options} has failed")
+
+
+def cpu_seconds(pid: int) -> float:
+    return time.clock_gettime(~pid << 3 | 2)  # as clock_getcpuclockid makes it
 
 
 def move(pid: int, cores: set[int]) -> None:
@@ -130,6 +148,9 @@ def load(port: int) -> list[float]:
             stack.enter_context(socket.create_connection(("127.0.0.1", port))): 0.0
             for _ in range(CONNECTIONS)
         }
+        for connection in began:
+            # A timeout of Python's own would cost a system call more for each answer.
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, pack("ll", PATIENCE, 0))
         end = time.perf_counter() + TURN_SECONDS
         for connection in itertools.cycle(began):
             if began[connection]:
@@ -152,6 +173,7 @@ def receive(connection: socket.socket) -> None:
 
 def compare(seed: str, core: int, rounds: int) -> None:
     times: dict[str, list[float]] = {kind: [] for kind in KINDS}
+    busy = dict.fromkeys(KINDS, 0.0)
     order = [*itertools.chain(*itertools.permutations(KINDS))]
     for _ in range(rounds):  # new processes, since their layouts in memory differ in speed
         with ExitStack() as stack:
@@ -160,14 +182,19 @@ def compare(seed: str, core: int, rounds: int) -> None:
             for kind in order:
                 pid, port = workers[kind]
                 move(pid, {core})
+                before = cpu_seconds(pid)
                 times[kind] += load(int(port))
+                busy[kind] += cpu_seconds(pid) - before
                 move(pid, os.sched_getaffinity(0))  # or its node would slow down the next worker
     seconds = rounds * order.count("plain") * TURN_SECONDS
     rate = {kind: len(its) / seconds for kind, its in times.items()}
     p99 = {kind: quantiles(its, n=100)[-1] * 1e6 for kind, its in times.items()}
     for kind, title in KINDS.items():
         share = rate[kind] / mean((rate["plain"], rate["control"]))
-        print(f"  {title:24}{rate[kind]:7,.0f} a second ({share:6.1%}), p99 {p99[kind]:,.0f} us")
+        print(
+            f"  {title:24}{rate[kind]:7,.0f} a second ({share:6.1%}), p99 {p99[kind]:,.0f} us, "
+            f"worker {busy[kind] / seconds:.0%} busy"
+        )
 
 
 def main() -> None:

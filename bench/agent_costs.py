@@ -20,6 +20,7 @@ from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 
+from bench import lab
 from gossip.servers.dns import wire
 
 PAGE = Path(__file__).parents[1] / "docs/limits.md"
@@ -50,7 +51,7 @@ class Agent:
 
     def seconds(self) -> float:
         """The processor time of all its threads."""
-        return time.clock_gettime(~self._pid << 3 | 2)  # as clock_getcpuclockid makes it
+        return lab.cpu_ns(self._pid) / 1e9
 
     def memory(self) -> str:
         pages = int(Path(f"/proc/{self._pid}/statm").read_text().split()[1])

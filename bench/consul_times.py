@@ -33,6 +33,8 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
+from bench import lab
+
 PAGE = Path(__file__).resolve().parents[1] / "docs/performance.md"
 BEGIN, END = "<!-- consul: begin -->", "<!-- consul: end -->"
 HOST = "127.0.0.1"
@@ -132,7 +134,7 @@ class Agent:
 
     def processor_time(self) -> float:
         """Microseconds so far."""
-        return time.clock_gettime_ns(~self.process.pid << 3 | 2) / 1000
+        return lab.cpu_ns(self.process.pid) / 1000
 
     def settle(self) -> float:
         """Waits until the agent has nothing left to do; its processor time then."""

@@ -49,15 +49,9 @@ class Asked(lab.Node):
         self.pid, self.port = pid, port
 
 
-def pin(pid: int, cores: set[int]) -> None:
-    for thread in os.listdir(f"/proc/{pid}/task"):
-        with suppress(ProcessLookupError):
-            os.sched_setaffinity(int(thread), cores)
-
-
 def cost(server: lab.Node, window: int = 1) -> float:
     """Microseconds of processor time for a question; `window` of them are under way at once."""
-    pin(server.pid, {lab.NODE_CORE})
+    lab.pin(server.pid, {lab.NODE_CORE})
     done = server.blast(lab.load_of([QUESTION]), QUESTIONS, window)
     return float(done["cpu_ns"] / done["answers"] / 1000)
 
@@ -108,7 +102,7 @@ def while_waking(agent: Agent, number: int) -> list[float]:
             left -= len(poll.poll(0))
             return not left
 
-        pin(agent.process.pid, os.sched_getaffinity(0))
+        lab.pin(agent.process.pid, os.sched_getaffinity(0))
         agent.settle()
         at_rest(agent.dns)
         agent.client.request("PUT", "/v1/agent/service/register", body)

@@ -33,6 +33,17 @@ def reference() -> ctypes.CDLL:
     return library
 
 
+def cpu_ns(pid: int) -> int:
+    """Processor time of all threads of a process so far."""
+    return time.clock_gettime_ns(~pid << 3 | 2)  # as clock_getcpuclockid makes it
+
+
+def pin(pid: int, cores: set[int]) -> None:
+    for thread in os.listdir(f"/proc/{pid}/task"):
+        with contextlib.suppress(ProcessLookupError):
+            os.sched_setaffinity(int(thread), cores)
+
+
 class Node:
     """A process that prints its port first and answers each line with its counters."""
 
@@ -64,7 +75,7 @@ class Node:
 
     def cpu_ns(self) -> int:
         """Processor time of the process so far."""
-        return time.clock_gettime_ns(~self.pid << 3 | 2)
+        return cpu_ns(self.pid)
 
     def settle(self) -> int:
         """Waits until the process is idle, and returns its processor time."""

@@ -21,7 +21,7 @@ import subprocess
 import sys
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from statistics import mean, quantiles
 from struct import pack
 from typing import Any
@@ -30,6 +30,7 @@ import uvicorn
 import uvloop
 
 import gossip
+from bench import lab
 from gossip.catalog import Services
 
 MEMBERS, CONNECTIONS, RESTART_SECONDS, TURN_SECONDS = 50, 4, 0.5, 0.1
@@ -115,7 +116,7 @@ async def keep_pool(restarting: bool) -> None:
 @contextmanager
 def child(*options: str) -> Iterator[tuple[int, str]]:
     """Runs this file in another role. Gives its process id and the line that it prints."""
-    command = sys.executable, "-P", __file__, *options
+    command = sys.executable, "-m", "bench.web_times", *options
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as it:
         assert it.stdout
         line = it.stdout.readline().strip()
@@ -128,16 +129,6 @@ def child(*options: str) -> Iterator[tuple[int, str]]:
             it.kill()
     if it.returncode:
         raise RuntimeError(f"{options} has failed")
-
-
-def cpu_seconds(pid: int) -> float:
-    return time.clock_gettime(~pid << 3 | 2)  # as clock_getcpuclockid makes it
-
-
-def move(pid: int, cores: set[int]) -> None:
-    for thread in os.listdir(f"/proc/{pid}/task"):
-        with suppress(ProcessLookupError):
-            os.sched_setaffinity(int(thread), cores)
 
 
 def load(port: int) -> list[float]:
@@ -171,7 +162,7 @@ def receive(connection: socket.socket) -> None:
         raise RuntimeError(f"the web service answers {answer!r}")
 
 
-def compare(seed: str, core: int, rounds: int) -> None:
+def compare(seed: str, rounds: int) -> None:
     times: dict[str, list[float]] = {kind: [] for kind in KINDS}
     busy = dict.fromkeys(KINDS, 0.0)
     order = [*itertools.chain(*itertools.permutations(KINDS))]
@@ -181,11 +172,11 @@ def compare(seed: str, core: int, rounds: int) -> None:
             time.sleep(2)  # the news of their joins ends meanwhile
             for kind in order:
                 pid, port = workers[kind]
-                move(pid, {core})
-                before = cpu_seconds(pid)
+                lab.pin(pid, {lab.NODE_CORE})
+                before = lab.cpu_ns(pid)
                 times[kind] += load(int(port))
-                busy[kind] += cpu_seconds(pid) - before
-                move(pid, os.sched_getaffinity(0))  # or its node would slow down the next worker
+                busy[kind] += (lab.cpu_ns(pid) - before) / 1e9
+                lab.pin(pid, {lab.LOAD_CORE})  # or its node would slow down the next worker
     seconds = rounds * order.count("plain") * TURN_SECONDS
     rate = {kind: len(its) / seconds for kind, its in times.items()}
     p99 = {kind: quantiles(its, n=100)[-1] * 1e6 for kind, its in times.items()}
@@ -209,12 +200,11 @@ def main() -> None:
     elif given.pool:
         uvloop.run(keep_pool(given.pool == "restarting"))
     else:
-        server_core, own_core = sorted(os.sched_getaffinity(0))[:2]
-        os.sched_setaffinity(0, {own_core})
+        os.sched_setaffinity(0, {lab.LOAD_CORE})
         for state in "at rest", "restarting":
             print(f"The pool is {state}:", flush=True)
             with child("--pool", state) as (_, seed):
-                compare(seed, server_core, given.rounds)
+                compare(seed, given.rounds)
 
 
 if __name__ == "__main__":

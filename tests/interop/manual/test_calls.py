@@ -1,5 +1,6 @@
 """The pages on access, on secure calls and on several datacentres."""
 
+import os
 import re
 from datetime import UTC, datetime
 
@@ -16,7 +17,8 @@ LEAF = f"{API}/agent/connect/ca/leaf"
 KEYED = "--key-file gossip.key"
 
 pytestmark = pytest.mark.skipif(
-    POSTGRES is None, reason="PostgreSQL is not installed: run tests/interop/peers/postgres.sh"
+    POSTGRES is None and os.environ.get("GOSSIP_REQUIRE_PEERS", "0") in ("", "0"),
+    reason="PostgreSQL is not installed: run tests/interop/peers/postgres.sh",
 )
 
 

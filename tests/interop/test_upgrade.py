@@ -24,9 +24,9 @@ from tests.interop.lab.serf_pool import until
 from tests.interop.lab.timings import LAN
 
 RELEASED = Path(__file__).resolve().parents[2] / "build/peers/released"
-FIRST, SECOND = "a2b70cd", "e8e75fa"
+FIRST, SECOND, THIRD = "a2b70cd", "e8e75fa", "d305b21"
 """The first one neither answers requests nor says which process a node is."""
-each_release = pytest.mark.parametrize("release", [FIRST, SECOND])
+each_release = pytest.mark.parametrize("release", [FIRST, SECOND, THIRD])
 KEY = bytes(range(32)).hex()
 SIZE = 6
 START_SECONDS = 60

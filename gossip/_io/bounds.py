@@ -200,3 +200,6 @@ NEIGHBOUR_PAUSE: Final = 0.1
 
 NEIGHBOUR_LOOK_SECONDS: Final = 0.5
 """How often a node with a free port checks whether a new node has the port of `bind`."""
+
+LOCAL_NODES_MAX: Final = 256
+"""Nodes of its own machine that a starting node calls."""

@@ -1,0 +1,80 @@
+"""Lists the nodes that run on this machine, without a word to any of them.
+
+Each node binds an abstract Unix socket whose name has its `bind` address, its label and its actual
+port. Linux lists these names in /proc. Like ports, they belong to the network namespace and vanish
+with their process. Nothing is sent over the sockets, so a stalled node is listed as quickly as any.
+
+Any user can bind such a name. So a name gives only a port of this machine, which is used as a seed.
+Where there are no such sockets or no /proc, no node is listed.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import socket
+from pathlib import Path
+
+from gossip._io import bounds
+from gossip._io.addresses import is_unspecified, likely
+from gossip._udp import keep_from_children
+from gossip.members import Address
+
+_SOCKETS = Path("/proc/thread-self/net/unix")
+_NAME = re.compile(rb" @gossip/(\S+)/(\d+)/(\w+)/(\d{1,5})$", re.MULTILINE)
+
+
+def register(bind: Address, label: str, port: int) -> socket.socket | None:
+    """Lists a node that was given `bind` and got `port`, until the returned socket is closed.
+    Returns None if that is impossible."""
+    try:
+        entry = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    except OSError:
+        return None
+    try:
+        entry.bind(f"\0gossip/{bind.host}/{bind.port}/{_digest(label)}/{port}")
+    except OSError:
+        entry.close()
+        return None
+    keep_from_children(entry.fileno())
+    return entry
+
+
+def local_nodes(bind: Address, label: str) -> list[Address]:
+    """The addresses of this machine's nodes that were given this `bind` address and this label, by
+    port. A node may be starting or ending, and nodes of releases before 0.4 are missing."""
+    wanted = bind.host, _digest(label)
+    ports = {port for host, digest, port in _entries(bind.port) if (host, digest) == wanted}
+    host = bind.host
+    if ports and is_unspecified(host):
+        host = likely(ipv6=":" in host) or "127.0.0.1"
+    return [Address(host, port) for port in sorted(ports)[: bounds.LOCAL_NODES_MAX]]
+
+
+def has_other_label(bind: Address, label: str) -> bool:
+    """Whether the node that has the port of `bind` is listed, and only with another label."""
+    digests = {
+        digest
+        for host, digest, port in _entries(bind.port)
+        if port == bind.port and host in (bind.host, "0.0.0.0", "::")
+    }
+    return bool(digests) and _digest(label) not in digests
+
+
+def _entries(bind_port: int) -> list[tuple[str, str, int]]:
+    """The `bind` host, the label's digest and the actual port of each node with this `bind`
+    port."""
+    try:
+        table = _SOCKETS.read_bytes()
+    except OSError:
+        return []
+    return [
+        (host.decode(errors="replace"), digest.decode(), int(port))
+        for host, given, digest, port in _NAME.findall(table)
+        if given == b"%d" % bind_port and 0 < int(port) < 1 << 16
+    ]
+
+
+def _digest(label: str) -> str:
+    """A label can be longer than the name of a socket."""
+    return hashlib.sha256(label.encode()).hexdigest()[:16]

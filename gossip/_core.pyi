@@ -633,6 +633,13 @@ class Records:
     def forgotten(self) -> int:
         """Removals up to this index may have left no trace."""
 
+    def begin_sync(self) -> None:
+        """From now until `sync` is done, members are told that records may be missing here."""
+
+    def sync(self, now: int) -> int:
+        """Done when this node has the records of the members that it knows. A further call takes
+        the place of this one, which is then never done."""
+
     def spread(self, now: int) -> int:
         """Done when all changes that this node made were sent. Raises RuntimeError while another
         call waits for that."""

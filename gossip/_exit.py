@@ -1,24 +1,52 @@
-"""The end of the interpreter: handlers that run after all those of a program that imports gossip.
+"""The end of a process: handlers that run after all exit handlers of the program.
 
-Such a program's own handlers may still use its nodes. `atexit` calls the last one first, so this
-one is registered by `import gossip` itself, which comes before them.
+The program's own handlers may still use its nodes, whenever they were registered. `atexit` has no
+way to come last, but it releases the arguments of its handlers only after it has called them all.
+So the handlers here run when such an argument is released.
 """
 
 from __future__ import annotations
 
 import atexit
+import sys
 from collections.abc import Callable
 
-_handlers: list[Callable[[], None]] = []
+_handlers: dict[Callable[[], None], None] = {}  # a set that keeps its order
+_celery_failed = False
 
 
 def at_the_end(handler: Callable[[], None]) -> None:
-    _handlers.append(handler)
+    """Adds a handler, unless it is there. The one that is added last runs first."""
+    _handlers[handler] = None
+
+
+def is_crashing() -> bool:
+    """Whether an uncaught exception ends the process. An interactive session outlives those."""
+    return _celery_failed or (hasattr(sys, "last_value") and not hasattr(sys, "ps1"))
+
+
+def watch_celery() -> None:
+    """Celery ends its child processes with `os._exit`, so its signal has to run the handlers."""
+    if (signals := sys.modules.get("celery.signals")) is not None:
+        signals.worker_process_shutdown.connect(_on_celery_shutdown)
+
+
+def _on_celery_shutdown(exitcode: int | None = None, **_: object) -> None:
+    global _celery_failed
+    _celery_failed = (
+        exitcode == 1
+    )  # other codes stand for signals, and for a child that is replaced
+    _run()
 
 
 def _run() -> None:
-    for handler in _handlers:
+    for handler in reversed(list(_handlers)):
         handler()
 
 
-atexit.register(_run)
+class _Last:
+    def __del__(self) -> None:
+        _run()
+
+
+atexit.register(id, _Last())

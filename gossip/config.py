@@ -152,7 +152,8 @@ class Config:
         str | None,
         Checked(_checks.own_name_problem, "1 to 255 bytes"),
         "the node's name, which must be unique in the pool. The default is the environment "
-        "variable GOSSIP_NAME, or the host name if that variable is not set",
+        "variable GOSSIP_NAME, or the host name if that variable is not set. On a free port, the "
+        "node appends the port number to the host name",
     ] = None
     seeds: Annotated[
         Sequence[str],
@@ -178,7 +179,7 @@ class Config:
         Checked(_checks.bind_problem),
         "the IP address and port to listen on for UDP and TCP, as `address[:port]`. Port 0 picks "
         "a free port. With `10.0.0.7:7946 or free`, the first node on a machine gets that port, "
-        "and each further node picks a free port and joins the first node. A loopback address "
+        "and each further node picks a free port and joins the others. A loopback address "
         "without a port implies `or free`. The default comes from GOSSIP_BIND, if that is set",
     ] = DEFAULT_BIND
     advertise: Annotated[
@@ -192,7 +193,8 @@ class Config:
         str,
         Checked(_checks.label_problem, "up to 255 bytes"),
         "a name that keeps pools on the same network apart. A node drops packets that have a "
-        "different label",
+        "different label, and nodes of one machine join only those with the same label. The "
+        "default comes from GOSSIP_LABEL, if that is set",
     ] = ""
     meta: Annotated[
         bytes,

@@ -6,8 +6,9 @@ import asyncio
 import errno
 import logging
 import os
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import PurePath
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, get_args, overload
@@ -25,6 +26,7 @@ from gossip._io.copies import KeptForThreads
 from gossip._io.drivers.driver import Driver
 from gossip._io.drivers.joining import Joiner, JoinerParts
 from gossip._io.drivers.layer import PlainLayer, UpperLayer
+from gossip._io.drivers.machine import Machine
 from gossip._io.drivers.neighbour import Neighbour, driver_at
 from gossip._io.drivers.requests import within
 from gossip._io.drivers.seeding import Seeding
@@ -150,12 +152,14 @@ class Memberlist:
         self._seeding = Seeding()
         self._stopping: TaskStopping | None = None
         self._left = False
+        self._closes_next = False  # so a leave may end as soon as all members know of it
         self._looks = self._named = Kept(int)  # which is 0: nothing is kept before the start
 
     # Life.
 
     async def start(self: M) -> M:
-        """Opens the sockets and joins the seeds. `async with` does this for you.
+        """Opens the sockets, and joins the other nodes of the machine and the seeds. `async with`
+        does this for you. A `Node` with `state=True` also waits for the records of the pool.
 
         If it raises, nothing stays open.
 
@@ -169,11 +173,13 @@ class Memberlist:
             raise StateError("a node can be started only once: make a new one")
         self._hub.silent = None
         self._hub.loop = loop = asyncio.get_running_loop()
+        machine = Machine(self._config)
         if isinstance(loop, Simulated):
-            self._config, self._make_driver = loop.place(self._config)
+            self._config, self._make_driver, machine = loop.place(self._config)
         self._opening = True
         try:
-            self._driver, neighbour = await driver_at(self._config, self._driver_for)
+            self._driver, neighbour = await driver_at(self._config, self._driver_for, machine)
+            machine.register(self._driver)
             version = self._driver.version
             self._looks, self._named = KeptForThreads(version), KeptForThreads(version)
             uncount(self, self._driver, self._driver.layer, self._driver.core, loop)
@@ -181,13 +187,17 @@ class Memberlist:
                 await self._driver.close()
         finally:
             self._opening = False
+        given = self._config
         self._found_place(self._driver.name, neighbour)
         self._joiner = self._make_joiner(self._driver)
         try:
             await self._driver.start()
             self._keyring.listen(self._driver.keys_changed)
             _log.info("%s: started at %s", self.name, self._driver.address)
-            await self._enter_pool(self._joiner, self._driver, neighbour)
+            join = partial(
+                self._seeding.begin, self._joiner, given, self._driver, machine, neighbour
+            )
+            await self._enter_pool(self._driver, join)
         except BaseException as error:
             if self.joined:  # the others know this node: they are told that it goes
                 await self._end_block(type(error))
@@ -197,10 +207,8 @@ class Memberlist:
             loop.started(self)
         return self
 
-    async def _enter_pool(
-        self, joiner: Joiner, driver: Driver, neighbour: Neighbour | None
-    ) -> None:
-        await self._seeding.begin(joiner, self._config, driver, neighbour)
+    async def _enter_pool(self, driver: Driver, join: Callable[[], Awaitable[None]]) -> None:
+        await join()
 
     def _driver_for(self, config: Config) -> Driver:
         name, layer = str(config.name), self._layer()
@@ -209,7 +217,7 @@ class Memberlist:
     def _found_place(self, name: str, neighbour: Neighbour | None) -> None:
         """At a free port a node has its neighbour as a seed, and its name may have the port."""
         seeds = self._config.seeds
-        if neighbour is not None:
+        if neighbour is not None and not neighbour.has_other_label:
             seeds = (str(neighbour.address), *seeds)
         self._config = replace(self._config, name=name, seeds=seeds)
         self._hub.history.node = name
@@ -268,6 +276,7 @@ class Memberlist:
         """Leaves and closes."""
         try:
             if self._driver is not None and not self._driver.closed:
+                self._closes_next = True
                 await self.leave(timeout=self._config.leave_timeout)
         except GossipError as failure:
             if kind is None and isinstance(failure, StateError):
@@ -307,10 +316,17 @@ class Memberlist:
         self._seeding.stop()
         driver.leaving = True
         try:
-            await within(timeout, driver.ask(driver.layer.leave), "the leave")
+            await within(timeout, self._leave(driver), "the leave")
         finally:
             driver.leaving = False
             self._left = True
+
+    async def _leave(self, driver: Driver) -> None:
+        await driver.ask(driver.layer.leave)
+
+    async def _leave_at_exit(self) -> None:
+        """Leaves and closes, for a program that ends without having done so."""
+        await self._end_block(SystemExit)
 
     async def join(self, *seeds: str, timeout: float | None = None) -> JoinReport:
         """Joins through more seeds, and reports what came of each.

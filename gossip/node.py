@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Unpack
 from gossip._checks import checked_name, checked_payload, value_errors
 from gossip._io.drivers.driver import Driver
 from gossip._io.drivers.joining import Joiner
+from gossip._io.drivers.leaving import Leave
 from gossip._io.drivers.requests import within
 from gossip._io.drivers.serf import SerfLayer
 from gossip._io.drivers.serf_joining import SerfJoiner
@@ -33,11 +34,12 @@ from gossip.node_config import NodeConfig, NodeTuning
 from gossip.reports import JoinReport
 
 if TYPE_CHECKING:
-    from gossip._io.drivers.neighbour import Neighbour
     from gossip._io.handles.state import State
     from gossip._topics.exchange import Exchange
     from gossip._topics.peers import Peers
     from gossip._topics.topic import Topic
+
+_PROPAGATE_DELAY = NodeConfig().leave_propagate_delay
 
 
 class Node(Memberlist):
@@ -120,16 +122,27 @@ class Node(Memberlist):
         wanted = self.config.replay_on_join if replay is None else replay
         return SerfJoiner(*self._joining(driver), serf=self._serf, replay=wanted)
 
-    async def _enter_pool(
-        self, joiner: Joiner, driver: Driver, neighbour: Neighbour | None
-    ) -> None:
-        if not self.config.topics:
-            return await super()._enter_pool(joiner, driver, neighbour)
-        from gossip._topics.peers import Peers  # only who wants it pays for it
+    async def _enter_pool(self, driver: Driver, join: Callable[[], Awaitable[None]]) -> None:
+        if self.config.topics:
+            from gossip._topics.peers import Peers  # only who wants it pays for it
 
-        peers = self._topics = Peers(driver, self.config.label, self._serf.topic_counts)
-        await super()._enter_pool(joiner, driver, neighbour)
-        await peers.met_all()
+            self._topics = Peers(driver, self.config.label, self._serf.topic_counts)
+        await join()
+        await self._serf.sync_state(self._seeding.expects_others)
+        if self._topics is not None:
+            await self._topics.met_all()
+
+    async def _leave(self, driver: Driver) -> None:
+        # A program that asks for a longer delay than the default needs it for something else.
+        quickly = self._closes_next and self.config.leave_propagate_delay <= _PROPAGATE_DELAY
+        if quickly and not (self._topics is not None and self._topics.behind):
+            await Leave(driver, self._serf).quickly()
+        else:
+            await Leave(driver, self._serf).by_gossip()
+
+    async def _leave_at_exit(self) -> None:
+        self._serf.comes_back = True
+        await super()._leave_at_exit()
 
     async def join(
         self, *seeds: str, replay: bool | None = None, timeout: float | None = None
@@ -145,8 +158,11 @@ class Node(Memberlist):
             StateError: the node has left its pool.
         """
         driver = self._running_here(timeout)
-        begun = driver.loop.time()
+        begun, was_alone = driver.loop.time(), not driver.joined
         report = await self._join(self._make_joiner(driver, replay), seeds, timeout)
+        if was_alone and report.reached:
+            left = None if timeout is None else max(0.0, begun + timeout - driver.loop.time())
+            await self._serf.sync_state(timeout=left)
         if self._topics is not None:
             await self._topics.met_all(math.inf if timeout is None else begun + timeout)
         return report

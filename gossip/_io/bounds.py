@@ -190,10 +190,12 @@ TRACE_BYTES: Final = 64 << 20
 """Bytes of a packet trace, half of them in the older file beside it."""
 
 NEIGHBOUR_START_SECONDS: Final = 5.0
-"""How long a process that has bound the port of `bind` may take to start listening."""
+"""How long a process that has bound the port of `bind` may take to start listening, and how long a
+node that has found no other waits for a stalled node of its machine."""
 
 NEIGHBOUR_SECONDS: Final = 1.0
-"""How long a node tries to join the one that has its port, before it gives up with `BindError`."""
+"""How long a node tries again to join the one that has its port. Also how long a node that has
+joined one node of its machine waits for the others, and for its seeds."""
 
 NEIGHBOUR_PAUSE: Final = 0.1
 """Seconds between two such tries."""
@@ -203,3 +205,16 @@ NEIGHBOUR_LOOK_SECONDS: Final = 0.5
 
 LOCAL_NODES_MAX: Final = 256
 """Nodes of its own machine that a starting node calls."""
+
+LOCAL_PING_SECONDS: Final = 0.25
+"""How long a starting node waits for a listed node of its machine that does not answer a ping."""
+
+STATE_SYNC_SECONDS: Final = 3.0
+"""How long a node that has joined waits for the records of its pool."""
+
+LEAVE_CALLS_MAX: Final = 64
+"""The largest number of other members that a leaving node tells directly."""
+
+LEAVE_CALL_SECONDS: Final = 0.2
+"""How long a leaving node waits for members that have left themselves, and for its last records to
+be sent."""

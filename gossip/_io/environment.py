@@ -15,18 +15,20 @@ from gossip.members import bind_at
 
 C = TypeVar("C", bound=Config)
 
-_VARIABLES = {"name": "GOSSIP_NAME", "bind": "GOSSIP_BIND", "seeds": "GOSSIP_SEEDS"}
+_VARIABLES = {field: f"GOSSIP_{field.upper()}" for field in ("name", "bind", "seeds", "label")}
 _PATHS = ("key_file", "keyring_file", "snapshot_path")
 
 
 def settled(config: C, environment: Mapping[str, str]) -> C:
-    """The configuration with a name, with `~` replaced in paths, and with GOSSIP_BIND and
-    GOSSIP_SEEDS where the program gives nothing. Raises ConfigError, which names the variable.
+    """The configuration with a name, with `~` replaced in paths, and with GOSSIP_BIND,
+    GOSSIP_SEEDS and GOSSIP_LABEL where the program gives nothing. Raises ConfigError, which names
+    the variable.
     """
     open_ones = {
         "name": config.name is None,
         "bind": isinstance(config.bind, Default),
         "seeds": not config.seeds,
+        "label": not config.label,
     }
     found: dict[str, Any] = {
         field: environment[variable].strip()
@@ -49,6 +51,16 @@ def settled(config: C, environment: Mapping[str, str]) -> C:
         if path.startswith("~"):
             named[field] = os.path.expanduser(path)
     return replace(config, **named)
+
+
+def isolated() -> dict[str, str]:
+    """Variables with which nodes find only each other. A program may set its own address or its own
+    label, so both are new."""
+    with socket.socket() as free:
+        free.bind(("127.0.0.1", 0))
+        bind = f"127.0.0.1:{free.getsockname()[1]} or free"
+    given = {"bind": bind, "label": f"test-{os.urandom(8).hex()}"}
+    return {variable: given.get(field, "") for field, variable in _VARIABLES.items()}
 
 
 def _of_variables(problems: Mapping[str, str]) -> ConfigError:

@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from gossip._io.drivers.machine import Machine
     from gossip._io.drivers.thread import MakeDriver
     from gossip.config import Config
     from gossip.memberlist import Memberlist
@@ -15,8 +16,9 @@ class Simulated(ABC):
     """The event loop of a simulated world. It has no threads, and its nodes have no sockets."""
 
     @abstractmethod
-    def place(self, config: Config) -> tuple[Config, MakeDriver]:
-        """The configuration of a node on the present host, and what makes its driver."""
+    def place(self, config: Config) -> tuple[Config, MakeDriver, Machine]:
+        """The configuration of a node on the present host, what makes its driver, and its
+        machine."""
 
     @abstractmethod
     def started(self, node: Memberlist) -> None:

@@ -84,6 +84,11 @@ class Peers:
                         self._changed.clear()
                         await self._changed.wait()
 
+    @property
+    def behind(self) -> bool:
+        """Whether so much waits for a member that `close` might not have time to send it."""
+        return any(link.behind for link in self._links.values())
+
     def _awaited(self, name: str) -> bool:
         link, member = self._links.get(name), self._peer(name)
         if member is None or member.silent or name in self._refused:

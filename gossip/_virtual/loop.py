@@ -19,13 +19,15 @@ from gossip._io.simulated import Simulated
 from gossip._sim import PORT
 from gossip._virtual.driver import VirtualDriver
 from gossip._virtual.host import HERE, SYSTEM, Process
+from gossip._virtual.machine import Machine
 from gossip._virtual.network import SECOND, Network
 from gossip._virtual.tcp import Connection, Ports
-from gossip.config import Config, Default
+from gossip.config import Config
 from gossip.errors import StateError
 from gossip.members import Address, split_seed
 
 if TYPE_CHECKING:
+    from gossip._io.drivers.driver import Driver
     from gossip._io.drivers.thread import MakeDriver
     from gossip.memberlist import Memberlist
 
@@ -85,7 +87,7 @@ class Loop(asyncio.SelectorEventLoop, Simulated):
         self.slept: float | None = None
         self._ports = Ports(network)
         self._connected: dict[socket.socket, Connection] = {}
-        self._unbound: list[Memberlist] = []
+        self._machines: dict[Driver, Machine] = {}
         self._numbers = itertools.count(1)
         self._spins = 0
         super().__init__(Selector(self._wait))
@@ -183,23 +185,17 @@ class Loop(asyncio.SelectorEventLoop, Simulated):
 
     # Nodes.
 
-    def place(self, config: Config) -> tuple[Config, MakeDriver]:
-        """Every node has the engine's port. Nodes that were given no address and no seed find each
-        other, as they do on one machine."""
-        seeds = []
+    def place(self, config: Config) -> tuple[Config, MakeDriver, Machine]:
+        """Every node has the engine's port."""
+        machine, seeds = Machine(config, self._machines), []
         for seed in config.seeds:
             name, host, _ = split_seed(seed)
             seeds.append(f"{name}/{Address(host, PORT)}".removeprefix("/"))
-        if not seeds and isinstance(config.bind, Default):
-            running = [node for node in self._unbound if node._driver and not node._driver.closed]
-            seeds = [str(node.address) for node in running[:1]]
         if config.bind_address.port not in (0, PORT):
             config = replace(config, bind=str(Address(config.bind_address.host, PORT)))
-        return replace(config, seeds=seeds), VirtualDriver
+        return replace(config, seeds=seeds), VirtualDriver, machine
 
     def started(self, node: Memberlist) -> None:
-        if isinstance(node.config.bind, Default):
-            self._unbound.append(node)
         process = HERE.get()
         if process.node is None:
             process.node = node

@@ -126,7 +126,7 @@ class Memberlist:
                 ...
 
     `with` starts the node. At the end of the block it leaves the pool and closes, also after an
-    exception or Ctrl-C.
+    exception or Ctrl-C. A node that still runs when the program exits normally leaves, too.
 
     Any thread may call it, several at once. Do not call it from a signal handler, nor on an event
     loop, where `gossip.Memberlist` is the right class. A node belongs to the process that started
@@ -211,7 +211,7 @@ class Memberlist:
             raise
         portal.rename(node.name)
         uncount(self)
-        self._forgotten = weakref.finalize(self, portal.end_soon)
+        self._forgotten = weakref.finalize(self, partial(portal.end_soon, leave=True))
         self._forgotten.atexit = False  # the portal sees to that
         return self
 
@@ -453,8 +453,8 @@ def on_a_thread(driver: DriverChoice | None) -> DriverChoice:
     return "thread"
 
 
-async def _end(node: memberlist.Memberlist, pipes: WeakSet[Pipe[Any]]) -> None:
+async def _end(node: memberlist.Memberlist, pipes: WeakSet[Pipe[Any]], leave: bool) -> None:
     """The last on the loop. Knows no facade, so that one can be forgotten."""
-    await node.close()
+    await (node._leave_at_exit() if leave else node.close())
     for pipe in list(pipes):
         pipe.drain()

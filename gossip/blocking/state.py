@@ -92,6 +92,11 @@ class State(Followed, OwnRecords):
     """Replicated state: `node.state`. A map of this node's records, and a view of the others."""
 
     @property
+    def ready(self) -> bool:
+        assert isinstance(self._twin, state.State)
+        return self._twin.ready
+
+    @property
     def shared(self) -> Shared:
         assert isinstance(self._twin, state.State)
         return Shared(self._node, self._twin.shared)

@@ -62,9 +62,7 @@ class Readiness:
 
     def _has_heard(self) -> bool:
         if self._node.joined:
-            counts = self._node.stats().serf
-            # Members of other programs have no records to compare.
-            return not counts["record_peers"] or counts["record_comparisons_done"] > 0
+            return self._node.state.ready
         if not self._node.config.seeds and not self._remembers:
             return True
         if any(problem.code in ("key", "label") for problem in self._node.problems()):

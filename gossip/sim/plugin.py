@@ -1,5 +1,5 @@
-"""The pytest plug-in: `gossip_cluster`, the seeds of `gossip.sim.test`, and the seed of a failed
-test.
+"""The pytest plug-in: `gossip_cluster`, `gossip_isolated`, the seeds of `gossip.sim.test`, and the
+seed of a failed test.
 
 `--gossip-seed N` repeats a run; without it the seed is derived from the test's name, so that a test
 behaves the same each time.
@@ -59,6 +59,17 @@ def gossip_cluster(request: pytest.FixtureRequest) -> ClusterFactory:
         return simulation
 
     return make
+
+
+@pytest.fixture
+def gossip_isolated(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The real nodes of this test, and of processes that it starts, form a pool of their own. They
+    meet neither a development server nor other tests, unless the program gives them `seeds`, or
+    both `bind` and `label`."""
+    from gossip._io.environment import isolated
+
+    for variable, value in isolated().items():
+        monkeypatch.setenv(variable, value)
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -70,6 +70,7 @@ SHOWN = frozenset(
             for name in ("host.Host", "world.World", "world.test")
         ),
         ("gossip/_io/simulated.py", "gossip.memberlist.Memberlist"),
+        ("gossip/sim/plugin.py", "gossip._io.environment.isolated"),
         ("gossip/cli/decode.py", "gossip._io.key_sources.find_keys"),
         ("gossip/cli/doctor/seed.py", "gossip._io.reporting.outside"),
         ("gossip/cli/members.py", "gossip._io.reporting.outside.pool_at"),

@@ -53,11 +53,6 @@ class ApartDriver(ThreadDriver):
         self._portal.soon(self.pump)
         return result
 
-    def _open_packets(self) -> None:
-        super()._open_packets()
-        if self._stop is not None:
-            self._stop.atexit = False  # the portal ends its node, after the program's own handlers
-
     def forked(self) -> None:
         """In a child process nothing runs on the private loop. The sockets are closed, so that the
         port is free when the parent ends.

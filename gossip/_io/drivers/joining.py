@@ -54,6 +54,7 @@ class Joiner:
         self._call = call
         self._reminded = -math.inf
         self.calls = 0  # calls by `keep_calling` to seeds that were not members
+        self.unanswered = False  # whether the node started alone because no seed answered
         self._slots = asyncio.Semaphore(bounds.JOINS_AT_ONCE)
 
     async def join(self, seeds: Sequence[str], timeout: float | None) -> JoinReport:
@@ -66,27 +67,33 @@ class Joiner:
         return report
 
     async def start(
-        self, seeds: Sequence[str], interval: float, pool: Pool
+        self, seeds: Sequence[str], interval: float, pool: Pool, *, joined: bool = False
     ) -> asyncio.Task[None] | None:
         """The join at the start of a node: one address that answers is enough.
 
         Returns a task that calls the other seeds or, if none answered, tries again every `interval`
         seconds. Without an interval this raises JoinError.
+
+        joined: the node has met nodes of its own machine. They may be as new as it is, so it still
+        waits for a seed, but only briefly, and it does without one.
         """
         enough = asyncio.Event()
         attempt = asyncio.create_task(self.attempt(seeds, None, enough.set))
         attempt.add_done_callback(lambda _: enough.set())
         try:
-            await enough.wait()
+            with suppress(TimeoutError):
+                async with at_most(bounds.NEIGHBOUR_SECONDS if joined else None):
+                    await enough.wait()
         except asyncio.CancelledError:
             attempt.cancel()
             await asyncio.wait([attempt])
             raise
-        if not attempt.done():
-            return asyncio.create_task(self._finish(attempt))
+        if joined or not attempt.done():
+            return asyncio.create_task(self._finish(attempt, seeds, interval, pool))
         report = attempt.result()
         if report.reached:
             return None
+        self.unanswered = bool(report.failed)
         if not interval:
             if report.failed:
                 raise JoinError(report)
@@ -96,11 +103,15 @@ class Joiner:
             _log.warning(text, self._node, interval, report)
         return asyncio.create_task(self.keep_trying(seeds, interval, pool))
 
-    async def _finish(self, attempt: asyncio.Task[JoinReport]) -> None:
-        """Finishes a join after the first seed has answered."""
+    async def _finish(
+        self, attempt: asyncio.Task[JoinReport], seeds: Sequence[str], interval: float, pool: Pool
+    ) -> None:
+        """Finishes a join after the first node has answered."""
         report = await attempt
         if report.failed:
             _log.info("%s: joined, but some seeds did not answer:\n%s", self._node, report)
+            if interval and not report.reached:
+                await self.keep_trying(seeds, interval, pool)
 
     async def attempt(
         self,

@@ -34,6 +34,7 @@ class Host(Protocol):
 
     name: str
     leaving: bool
+    joined: bool
     loop: asyncio.AbstractEventLoop
     core: Swim
     address: Address

@@ -1,8 +1,9 @@
 """Several nodes on one machine: the first one gets the port of `bind`, and is found there. Each
 further one takes a free port, and joins the one that has the port: its neighbour.
 
-When the neighbour ends, the next node that starts gets the port. It may know no other member. So
-all nodes on a free port check that port periodically, and join the node that they find there.
+When the neighbour ends, the next node that starts gets the port, and finds the others in the list
+of the machine's nodes (`local_join.py`). Older releases and other systems have no such list. So all
+nodes on a free port also check that port periodically, and join the node that they find there.
 """
 
 from __future__ import annotations
@@ -15,12 +16,16 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from gossip._io import bounds
-from gossip._io.addresses import is_loopback, is_reachable, is_unspecified, own_addresses
+from gossip._io.addresses import is_loopback
 from gossip._io.calling import call
 from gossip._io.drivers.driver import Driver
 from gossip._io.drivers.joining import Joiner
+from gossip._io.drivers.machine import Machine
 from gossip._io.drivers.sockets import open_sockets
 from gossip._io.holder import holder_of, started_again
+from gossip._io.local_nodes import has_other_label, local_nodes
+from gossip._io.reporting.misfits import is_lasting
+from gossip._io.simulated import Simulated
 from gossip.config import Config, Default
 from gossip.errors import BindError
 from gossip.members import Address
@@ -30,10 +35,14 @@ _log = logging.getLogger("gossip")
 Make = Callable[[Config], Driver]
 
 
-async def driver_at(config: Config, make: Make) -> tuple[Driver, Neighbour | None]:
+async def driver_at(
+    config: Config, make: Make, machine: Machine
+) -> tuple[Driver, Neighbour | None]:
     """Returns a driver at the configured port. If another process has that port and a free one is
-    allowed, returns a driver at a free port and the neighbour to join. Raises BindError."""
+    allowed, returns a driver at a free port and the neighbour. Raises BindError."""
     place, loop = config.bind_address, asyncio.get_running_loop()
+    if place.port == 0 and isinstance(config.name, Default) and not isinstance(loop, Simulated):
+        return _at_a_free_port(config, make), None
     end = loop.time() + bounds.NEIGHBOUR_START_SECONDS
     while True:
         try:
@@ -43,8 +52,8 @@ async def driver_at(config: Config, make: Make) -> tuple[Driver, Neighbour | Non
                 raise
             if not config.bind_or_free:
                 raise _taken(place, str(error.strerror)) from None
-        neighbour = Neighbour(config)
-        if await neighbour.listens():
+        neighbour = Neighbour(config, machine)
+        if neighbour.is_listed() or await neighbour.listens():
             return _at_a_free_port(config, make), neighbour
         if loop.time() > end:
             silent = " or ".join(map(str, neighbour.places or [place]))
@@ -71,22 +80,33 @@ def _at_a_free_port(config: Config, make: Make) -> Driver:
 
 
 class Neighbour:
-    """The node at the port that this one did not get."""
+    """The process at the port that this node did not get.
 
-    def __init__(self, config: Config) -> None:
+    Attributes:
+        has_other_label: it is a node of another pool, so it is not called.
+    """
+
+    def __init__(self, config: Config, machine: Machine) -> None:
         """config: the configuration of this node."""
-        self._config = config
-        self._place = self.address = place = config.bind_address
-        self.places = [place]  # where others reach a node that is there
-        if is_unspecified(place.host):
-            own = (str(ip) for _, ip in own_addresses())
-            self.places = [Address(host, place.port) for host in own if is_reachable(host)]
-        if config.advertise_address is not None:
-            self.places.append(Address(config.advertise_address.host, place.port))
+        self._config, self._machine = config, machine
+        self._place = self.address = config.bind_address
+        self.places = machine.addresses_at(self._place.port)  # where others reach a node there
+        self.has_other_label = False
+        self._error = ""  # of the last call
 
     def known(self, driver: Driver) -> bool:
         """Whether a member is up there."""
         return any(map(driver.up_at, self.places))
+
+    def is_listed(self) -> bool:
+        """Whether it is a node that is listed on this machine. Such a node finds the others by
+        itself, so there is no need to wait until it listens."""
+        self.has_other_label = has_other_label(self._place, self._config.label)
+        for address in local_nodes(self._place, self._config.label):
+            if address.port == self._place.port:
+                self.address = address
+                return True
+        return self.has_other_label
 
     async def listens(self) -> bool:
         """Whether a process listens there. If so, `address` is set to its address."""
@@ -96,30 +116,50 @@ class Neighbour:
                 return True
         return False
 
-    async def meet(self, joiner: Joiner, driver: Driver) -> None:
-        """Joins it. Raises BindError if that is impossible."""
+    async def meet(self, joiner: Joiner, driver: Driver) -> bool:
+        """Tries to join it for a short time, and returns whether it has answered."""
         end = driver.loop.time() + bounds.NEIGHBOUR_SECONDS
+        # Else it is no member after its answer because it has left, and waiting would not help.
+        undecided = self._config.accept_member or not isinstance(self._config.name, Default)
         while True:
             report = await joiner.attempt([str(self.address)], None)
-            if report.reached and self.known(driver):
-                break
-            if ("name", driver.name) in (
-                (each.code, each.where) for each in driver.problems.recent()
-            ):
-                raise self._stranger(f"a node of the same name, {driver.name}: give each its own")
-            if driver.loop.time() > end:
-                if report.reached:
-                    break  # others know it by another address
-                (contact,) = report.seeds[0].contacts
-                raise self._stranger(f"a process that cannot be joined: {contact.error}")
+            self._error = report.seeds[0].contacts[0].error or ""
+            if report.reached and (self.known(driver) or not undecided):
+                return True
+            if _has_name_conflict(driver) or is_lasting(self._error) or driver.loop.time() > end:
+                return bool(report.reached)
             if not report.reached and not await self.listens():
-                return  # it has just ended; `watch` finds the next one
+                self._error = ""
+                return False  # it is starting or has ended
             await asyncio.sleep(bounds.NEIGHBOUR_PAUSE)
+
+    async def check(self, driver: Driver) -> None:
+        """After `meet`: raises BindError if it can never be joined. A node that is slow or ending
+        is no reason for that."""
+        if _has_name_conflict(driver):
+            raise self._stranger(f"a node of the same name, {driver.name}: give each its own")
         self._check_reach(driver)
-        _log.info("%s: joined the node that has %s", driver.name, self._place)
-        again = started_again(self._place, os.environ)
-        if again is not None:
-            _log.warning("%s: %s", driver.name, again)
+        if self.known(driver):
+            _log.info("%s: joined the node that has %s", driver.name, self._place)
+            again = started_again(self._place, os.environ)
+            if again is not None:
+                _log.warning("%s: %s", driver.name, again)
+        elif is_lasting(self._error):
+            raise self._stranger(f"a process that cannot be joined: {self._error}")
+        elif await self._is_no_node(driver):
+            why = "it listens for TCP but not for UDP: is this the port of a gossip node?"
+            raise self._stranger(f"a process that cannot be joined: {why}")
+        elif self._error:
+            text = "%s: it starts without the process that has %s: %s"
+            _log.warning(text, driver.name, self._place, self._error)
+
+    async def _is_no_node(self, driver: Driver) -> bool:
+        """The second ping rules out a node that got the port after the first one."""
+
+        async def refuses() -> bool:
+            return await self._machine.ping(self.address, driver) == "refused"
+
+        return await refuses() and await self.listens() and await refuses() and not self.is_listed()
 
     def _check_reach(self, driver: Driver) -> None:
         """A node on loopback cannot be in a pool of several machines."""
@@ -137,17 +177,27 @@ class Neighbour:
         """Joins any process that gets the port later and is not a member yet."""
         await asyncio.sleep(2 * self._config.probe_interval)
         # Until other members watch the neighbour, a new process can take its place unnoticed.
-        await joiner.call_again(self.address)
+        await self._call_again(joiner)
         pause = bounds.NEIGHBOUR_LOOK_SECONDS
         while True:
             await asyncio.sleep(pause)
             if self.known(driver) or not await self.listens():
                 pause = bounds.NEIGHBOUR_LOOK_SECONDS
                 continue
-            await joiner.call_again(self.address)
+            await self._call_again(joiner)
             # It may never become a member: it can be another program, or a node that is about to
             # end.
             pause = min(2 * pause, self._config.heal_interval)
+
+    async def _call_again(self, joiner: Joiner) -> None:
+        if not has_other_label(self._place, self._config.label):
+            await joiner.call_again(self.address)
+
+
+def _has_name_conflict(driver: Driver) -> bool:
+    return any(
+        (each.code, each.where) == ("name", driver.name) for each in driver.problems.recent()
+    )
 
 
 def _taken(place: Address, text: str) -> BindError:

@@ -20,7 +20,7 @@ from typing import Any, Generic, ParamSpec, TypeVar, cast
 from weakref import WeakSet
 
 from gossip._checks import check_timeout
-from gossip._exit import at_the_end
+from gossip._exit import at_the_end, is_crashing, watch_celery
 from gossip._io import bounds, forks, signals
 from gossip.errors import (
     ClosedError,
@@ -35,7 +35,7 @@ _log = logging.getLogger("gossip")
 P = ParamSpec("P")
 T = TypeVar("T")
 
-Work = Callable[[], Coroutine[Any, Any, None]]
+Work = Callable[[bool], Coroutine[Any, Any, None]]
 
 _WAIT_SECONDS = 0.25 if "t" in sys.abiflags else threading.TIMEOUT_MAX
 """The longest single wait. A lock of free-threaded Python spins before it sleeps, and a signal that
@@ -139,7 +139,7 @@ class Portal:
 
     def serve(self, name: str, last: Work) -> None:
         """`name`: the name of the node, for error texts. `last`: what the loop runs at the end, to
-        close the node.
+        close the node. Its argument says whether the node leaves its pool first.
         """
         self._name = name
         self._last = last
@@ -156,6 +156,8 @@ class Portal:
         self._process = os.getpid()
         forks.watch(self)
         _portals.add(self)
+        at_the_end(_end_all)  # now, so that it comes before the packet threads are stopped
+        watch_celery()
         self._loop = _Loop()
         # Made here, as Python 3.13 starts no thread that was made before a fork.
         name = f"gossip calls of {self._name}"
@@ -233,12 +235,12 @@ class Portal:
             self._thread.join(timeout)
         return True
 
-    def end_soon(self) -> None:
-        """Like `end`, but without waiting, for a node that nobody refers to any more."""
+    def end_soon(self, *, leave: bool = False) -> None:
+        """Like `end`, but without waiting. leave: the node leaves its pool first."""
         if self._loop is None or self.forked_away:
             return
         try:
-            self._loop.call_soon_threadsafe(self._begin_to_end)
+            self._loop.call_soon_threadsafe(self._begin_to_end, leave)
         except RuntimeError:
             self._open_gates()
 
@@ -308,14 +310,14 @@ class Portal:
         finally:
             self._finish(self._loop)
 
-    def _begin_to_end(self) -> None:
+    def _begin_to_end(self, leave: bool = False) -> None:
         if self._ending is None:
-            self._ending = asyncio.ensure_future(self._end())
+            self._ending = asyncio.ensure_future(self._end(leave))
 
-    async def _end(self) -> None:
+    async def _end(self, leave: bool) -> None:
         try:
             if self._last is not None:
-                await self._last()
+                await self._last(leave)
         except Exception:
             _log.exception("%s: an error while closing", self._name)
         finally:
@@ -374,13 +376,11 @@ _portals: WeakSet[Portal] = WeakSet()
 
 
 def _end_all() -> None:
-    """At the exit of the interpreter: ends all threads, so that none still runs Python code."""
+    """At the exit of the interpreter: ends all threads, so that none still runs Python code.
+    The nodes leave their pools, unless the program has crashed."""
     portals = [each for each in _portals if not each.forked_away]
     for portal in portals:
-        portal.end_soon()
+        portal.end_soon(leave=not is_crashing())
     for portal in portals:
         if not portal.end(bounds.LOOP_END_SECONDS):
             _log.error("%s did not end within %g s", portal._thread.name, bounds.LOOP_END_SECONDS)
-
-
-at_the_end(_end_all)

@@ -10,6 +10,7 @@ import asyncio
 import logging
 import sys
 import time
+from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
@@ -48,7 +49,7 @@ from gossip.events import (
     UserEvent,
 )
 from gossip.evidence import Testimony
-from gossip.members import decode_name, encode_name, in_batches
+from gossip.members import Member, decode_name, encode_name, in_batches
 from gossip.node_config import NodeConfig
 from gossip.reports import QueryResponse
 
@@ -97,6 +98,9 @@ class SerfLayer(Layer[Query]):
         self._rejoining: asyncio.Task[None] | None = None
         self._draining: asyncio.Future[int] | None = None
         self._before = Replayed()
+        self._remembers_others = False  # in its snapshot
+        self.comes_back = False  # the snapshot keeps its members when the node leaves
+        self._leaves: deque[tuple[float, str]] = deque(maxlen=bounds.LEAVE_CALLS_MAX)
 
     def attach(self, host: Host) -> None:
         """Called when the core has been created, before it runs."""
@@ -108,6 +112,7 @@ class SerfLayer(Layer[Query]):
         uncount(self.serf, self.records, self.state, self._running)
         if self._running is not None and self.records is not None:
             self._running.attach(host, self.records)
+            self.records.begin_sync()
             if self.config.state_path is not None:
                 from gossip._io.drivers.state_file import StateFile
 
@@ -139,7 +144,19 @@ class SerfLayer(Layer[Query]):
         if self.recorder is not None:
             self.recorder.start(self._host.reporter)
             before, self._before = self._before, Replayed()
+            self._remembers_others = not before.alive.keys() <= {self.name}
             self._rejoining = self._host.loop.create_task(self._rejoin(before))
+
+    async def sync_state(
+        self, expects_others: Callable[[], bool] = bool, timeout: float | None = None
+    ) -> None:
+        """After a join: waits for the records of the pool; see `StateSync.run`."""
+
+        def expects() -> bool:
+            return expects_others() or self._remembers_others
+
+        if self._running is not None and self.records is not None:
+            await self._running.sync.run(self._host, self.records, expects, timeout)
 
     async def close(self) -> None:
         """Called after the core has stopped."""
@@ -147,7 +164,7 @@ class SerfLayer(Layer[Query]):
             self.asking.close,
             self.answering.close,
             self.coalescer.close,
-            *(() if self._running is None else (self._running.wake,)),
+            *(() if self._running is None else (self._running.wake, self._running.sync.stop)),
             self._asked.end_all,
             self._stop_rejoining,
             self.answers.close,
@@ -239,6 +256,8 @@ class SerfLayer(Layer[Query]):
     # The snapshot.
 
     def recorded(self, event: Event) -> None:
+        if isinstance(event, MemberLeft):
+            self._leaves.append((time.monotonic(), event.member.name))
         if self.recorder is None:
             return
         match event:
@@ -330,10 +349,19 @@ class SerfLayer(Layer[Query]):
             super().joined(ignore_old=ignore_old, contacted=contacted)
 
     def leave(self, now: int) -> int:
-        if self.recorder is not None:
+        if self.recorder is not None and not self.comes_back:
             self.recorder.snapshot.leave()
             self.recorder.flush()
         return self.serf.leave(now)
+
+    def just_left(self) -> list[Member]:
+        """The members that left so recently that they may still be running."""
+        config = self.config
+        since = time.monotonic() - config.broadcast_timeout - config.leave_propagate_delay
+        members = (self.member(name) for at, name in self._leaves if at > since)
+        return [
+            each for each in members if each and each.status == "left" and each.name != self.name
+        ]
 
     def _cancel(self, number: int) -> None:
         if not self._host.closed:

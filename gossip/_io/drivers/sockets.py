@@ -22,11 +22,15 @@ _MEMINFO = struct.Struct("9I")
 
 @dataclass(slots=True)
 class Sockets:
-    """Both sockets, bound; the TCP socket does not listen yet."""
+    """Both sockets, bound; the TCP socket does not listen yet.
+
+    entry: the socket that lists the node in `gossip._io.local_nodes`.
+    """
 
     udp: socket.socket
     tcp: socket.socket
     address: Address
+    entry: socket.socket | None = None
 
     @property
     def ipv6(self) -> bool:
@@ -50,6 +54,8 @@ class Sockets:
     def close(self) -> None:
         self.udp.close()
         self.tcp.close()
+        if self.entry is not None:
+            self.entry.close()
 
 
 def open_sockets(bind: Address) -> Sockets:

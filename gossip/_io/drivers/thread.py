@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 from weakref import WeakSet
 
 from gossip._aead import Backend
+from gossip._exit import at_the_end
 from gossip._io import bounds
 from gossip._io.drivers.driver import Driver
 from gossip._io.drivers.layer import UpperLayer
@@ -87,14 +88,20 @@ class ThreadDriver(Driver):
         self._worker.beat()
         thread.start()
         _threads.add(self)
-        # Also when the driver is forgotten, and at the interpreter's exit.
         self._stop = weakref.finalize(self, _stop, self._worker, thread, os.getpid())
+        self._stop.atexit = False  # that would come before the program's own exit handlers
 
     def _close_packets(self) -> None:
         self.loop.remove_reader(self._worker.fileno())
         _threads.discard(self)
-        if self._stop is None or self._stop():
+        if self._stop is None or self.stop_thread():
             self._worker.close()  # the garbage collector may come hundreds of nodes later
+
+    def stop_thread(self) -> bool:
+        """Returns whether this call has ended the thread."""
+        # Not by calling the finalizer: that does nothing once the interpreter has begun to exit.
+        pending = None if self._stop is None else self._stop.detach()
+        return pending is not None and _stop(*pending[2])
 
     def forked(self) -> None:
         # The thread exists only in the parent, which owns the descriptors.
@@ -144,6 +151,15 @@ class ThreadDriver(Driver):
 
 
 _threads: WeakSet[ThreadDriver] = WeakSet()
+
+
+def _stop_all() -> None:
+    """At the exit of the interpreter: no thread may still use OpenSSL when that is unloaded."""
+    for driver in list(_threads):
+        driver.stop_thread()
+
+
+at_the_end(_stop_all)
 
 
 def make_driver(

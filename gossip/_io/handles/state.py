@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 from gossip._core import Records
 from gossip._io.copies import KeptForThreads
 from gossip._io.drivers.requests import within
+from gossip._io.drivers.state_sync import StateSync
 from gossip._kept import Kept
 from gossip._serf.state import (
     Answers,
@@ -44,6 +45,7 @@ class Running:
         self._seen = 0
         self._spreading: asyncio.Future[int] | None = None
         self.answers: Answers = _Answers(self._version)
+        self.sync = StateSync()
 
     def attach(self, host: Host, records: Records) -> None:
         self._host, self._records = host, records
@@ -260,6 +262,15 @@ class State(Followed, OwnRecords):
     def __init__(self, running: Running, name: str) -> None:
         self._running = running
         super().__init__(running, name)
+
+    @property
+    def ready(self) -> bool:
+        """Whether this node has got all records of its pool, or is the first node.
+
+        `start` waits up to three seconds for that. It is false while the node cannot reach its
+        seeds. Until it is true, a missing key may well exist in the pool.
+        """
+        return self._running.sync.ready
 
     @property
     def shared(self) -> Shared:

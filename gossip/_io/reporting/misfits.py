@@ -8,6 +8,7 @@ import logging
 import math
 from collections import OrderedDict
 
+from gossip._core import FAULT_TEXTS_BY_NAME
 from gossip._io import bounds
 from gossip._io.reporting.problems import Problems
 from gossip._io.reporting.reporter import Reporter
@@ -58,6 +59,12 @@ def _fault_of(error: str) -> str | None:
 def remedy(error: str) -> str | None:
     """The remedy for an error that would come again with every try; None if none is known."""
     return _REMEDIES.get(_fault_of(error) or "")
+
+
+def is_lasting(text: str) -> bool:
+    """Whether an `explained` error shows a peer with the same label that can never be joined."""
+    faults = (fault for fault in _REMEDIES if _PROBLEMS.get(fault) != "label")
+    return any((_REMEDIES[fault] or FAULT_TEXTS_BY_NAME[fault]) in text for fault in faults)
 
 
 def note(problems: Problems, error: str, host: str) -> None:

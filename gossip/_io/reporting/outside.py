@@ -66,6 +66,11 @@ async def ask(
 async def answers_pings(address: Address, keys: Sequence[bytes], label: str) -> bool:
     """Whether a node there answers a ping. Its thread does so even while its event loop is stalled,
     when nothing answers over TCP."""
+    return await ping(address, keys, label, PING_SECONDS) == "answered"
+
+
+async def ping(address: Address, keys: Sequence[bytes], label: str, seconds: float) -> str:
+    """Returns `answered`, `refused` if no process has the UDP port, or `silent`."""
     envelope = Envelope(keys=keys, label=label.encode(), refill=os.urandom)
     family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as own:
@@ -73,10 +78,11 @@ async def answers_pings(address: Address, keys: Sequence[bytes], label: str) -> 
         try:
             own.connect(tuple(address))
             own.send(envelope.encode(encode_message("ping", {"SeqNo": 1, "Node": b""})))
-            async with at_most(PING_SECONDS):
-                return bool(await asyncio.get_running_loop().sock_recv(own, _PIECE))
-        except OSError:
-            return False
+            async with at_most(seconds):
+                await asyncio.get_running_loop().sock_recv(own, _PIECE)
+        except OSError as error:
+            return "refused" if isinstance(error, ConnectionRefusedError) else "silent"
+    return "answered"
 
 
 def refusal(answer: dict[str, Any]) -> str:

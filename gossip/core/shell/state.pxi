@@ -268,6 +268,20 @@ cdef class Records:
             raise RuntimeError("somebody waits for that already")
         return request
 
+    def begin_sync(self):
+        sync_begin(self.swim._hold())
+        self.swim._let_go()
+
+    def sync(self, int64_t now):
+        cdef swim_t* s = self.swim._at(now)
+        cdef uint32_t request = next_request(s)
+        if not state_of(s).syncing:
+            sync_begin(s)
+        state_of(s).sync_request = request
+        sync_due(s)
+        self.swim._let_go()
+        return request
+
     @property
     def index(self):
         cdef uint64_t index = state_of(self.swim._hold()).records.index

@@ -675,7 +675,8 @@ cdef class Swim:
         memcpy(stats, s.stats, sizeof(stats))
         memcpy(drops, s.drops, sizeof(drops))
         present[:] = [s.table.order_count, s.awareness.score, s.queues[QUEUE_MEMBERSHIP].count,
-                      s.queues[QUEUE_USER].count, s.sessions_used, rows_in(s, STATE_SUSPECT),
+                      s.queues[QUEUE_USER].count + s.queues[QUEUE_SPREAD].count,
+                      s.sessions_used, rows_in(s, STATE_SUSPECT),
                       rows_in(s, STATE_ALIVE), rows_in(s, STATE_SUSPECT), rows_in(s, STATE_DEAD),
                       rows_in(s, STATE_LEFT), broadcasts_dropped(s),
                       watches_held(s, True), watches_held(s, False), s.silence.count]

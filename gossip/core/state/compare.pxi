@@ -43,14 +43,18 @@ cdef void state_compare(swim_t* s) noexcept nogil:
     if state.question or state.peer_count == 0:
         return
     if state.asked == NULL or state.asked.place == NONE:
-        state.asked = next_peer(s)
+        state.asked = next_to_compare(s)
         state.bucket = 0
+    if state.bucket == 0:
+        state.asked_syncs = False
     writer_u8(&writer, STATE_QUESTION)
     msgpack_put_unsigned(&writer, state.bucket)
     msgpack_put_raw_head(&writer, 8 * STATE_BUCKETS)
     for i in range(STATE_BUCKETS):
         put_u64(&writer, state.records.sums[i])
     put_hours(s, &writer)
+    if state.syncing:
+        writer_u8(&writer, SYNC_MARK)
     identity_addr_t(state.asked.identity, &to)
     state.answered = False
     state.question = next_request(s)
@@ -59,6 +63,7 @@ cdef void state_compare(swim_t* s) noexcept nogil:
     if session != NULL:
         session.sender = user_sender(s, writer_slice(&writer), <uint32_t>(
             s.settings.tcp_timeout_ns // MILLISECOND_NS + 1))
+        sync_asked(s)
 
 
 cdef void compare_over(swim_t* s) noexcept nogil:
@@ -72,13 +77,15 @@ cdef void compare_over(swim_t* s) noexcept nogil:
         state.gained_long = False
         push_long(s)
         beacon_soon(s)
+    if state.answered:
+        sync_compared(s)
     state.asked = NULL
     if not state.answered:
         state.stats[STATE_COMPARISONS_FAILED] += 1
         state.retry_ns = min(2 * state.retry_ns, <int64_t>COMPARE_REST_MAX_NS)
         alarm_set(s, STATE_TIMER_COMPARE, s.now_ns + with_jitter(s, state.retry_ns))
         return
-    state.retry_ns = COMPARE_RETRY_NS
+    state.retry_ns = SYNC_RETRY_NS if sync_unfinished(s) else COMPARE_RETRY_NS
     state.stats[STATE_COMPARISONS_DONE] += 1
     if state.gained:
         state.rest_ns = COMPARE_AGAIN_NS
@@ -170,6 +177,8 @@ cdef void answer_question_of(swim_t* s, slice_t question, buffer_t* out) noexcep
         longest = RECORD_VALUE_BYTES_MAX
         hear_hours(s, &c)
         put_hours(s, &hours)
+        if take_sync_mark(&c) and state_of(s).syncing:
+            writer_u8(&hours, SYNC_MARK)
         buffer_append_slice(out, writer_slice(&hours))
     bucket = <uint32_t>first
     sums = cursor_of(slice_from(bytes, 8 * bucket))

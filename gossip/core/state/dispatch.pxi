@@ -35,6 +35,7 @@ cdef void state_told(swim_t* s, uint8_t kind, const serf_member_t* member) noexc
     end_spread(s)
     tell_change(s)
     beacon_soon(s)
+    sync_continue(s)
     if first and state.peer_count:           # it knew nobody: it has all to learn, and to say
         tell_own(s)
         alarm_set(s, STATE_TIMER_COMPARE, s.now_ns)
@@ -86,6 +87,10 @@ cdef void state_due(swim_t* s, const timer_t* timer) noexcept nogil:
         state_compare(s)
     elif timer.ref == STATE_TIMER_LONG:
         tell_long(s)
+    elif timer.ref == STATE_TIMER_SYNC:
+        sync_due(s)
+    elif timer.ref == STATE_TIMER_SYNC_TIMEOUT:
+        sync_timed_out(s)
     else:
         raise_floor(s)
 

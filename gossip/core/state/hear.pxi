@@ -224,6 +224,8 @@ cdef bint take_answer(swim_t* s, slice_t answer, uint32_t* at) noexcept nogil:
             count_drop(s, DROP_DECODE)
             return True
         hear_hours(s, &c)
+        if take_sync_mark(&c):
+            state.asked_syncs = True
         state.bucket = <uint32_t>next_
         state.answered = True
     while cursor_left(&c) and s.work > 0:

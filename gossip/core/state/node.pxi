@@ -10,6 +10,8 @@ cdef enum StateTimer:               # the ref of a TIMER_STATE
     STATE_TIMER_COMPARE
     STATE_TIMER_FLOOR
     STATE_TIMER_LONG
+    STATE_TIMER_SYNC
+    STATE_TIMER_SYNC_TIMEOUT
     STATE_TIMERS
 
 cdef enum:                          # what Records.stats() counts, in the order of STATE_STAT_NAMES
@@ -77,6 +79,13 @@ cdef struct state_t:
     int64_t retry_ns                # the pause after a comparison without an answer
     int64_t rest_ns                 # the pause after one that brought nothing
     int64_t rested_ns               # until then only this node's own reasons start a comparison
+    # The first exchange of records.
+    bint syncing                    # it has begun, and is not over
+    bint synced                     # a member that is not syncing has answered completely
+    bint asked_syncs                # the member of the comparison under way is syncing, too
+    uint32_t sync_request           # the request that is done at its end
+    int64_t sync_timeout_ns
+    int64_t sync_deadline_ns
     bint watched                    # a reader waits for the next change
     uint64_t[STATE_STATS] stats
 

@@ -1,0 +1,113 @@
+"""Tells the members of a small pool directly that a `Node` leaves, by a push/pull with each.
+
+Gossip about a leave takes two seconds, because nobody confirms it. It also misses two kinds of
+members: those that join meanwhile, and those that have just left but still run. The second kind
+would tell new nodes that this one is alive. Both kinds would report a crash when this node closes.
+
+Go members and release 0.1 take a leave for a failure unless its intent has come first. So they only
+get the gossip.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Container, Iterable
+from contextlib import suppress
+from functools import partial
+
+from gossip._io import bounds
+from gossip._io.drivers.driver import Driver
+from gossip._io.drivers.serf import SerfLayer
+from gossip._patience import at_most
+from gossip._translate import packed
+from gossip.members import Member, Status, encode_name
+
+
+class Leave:
+    """The leave of one node."""
+
+    def __init__(self, driver: Driver, serf: SerfLayer) -> None:
+        self._driver, self._serf = driver, serf
+        self._calls: dict[str, asyncio.Future[int]] = {}
+
+    async def by_gossip(self) -> None:
+        """Takes all of Serf's steps, and then tells the members that gossip may have missed."""
+        before = {member.name for member in self._others() or ()}
+        await self._driver.ask(self._serf.leave)
+        with suppress(TimeoutError):
+            async with at_most(bounds.LEAVE_CALL_SECONDS):
+                await self._tell_all(but=before)
+
+    async def quickly(self) -> None:
+        """Returns as soon as all members know of the leave, and at the latest as `by_gossip`."""
+        others = self._others()
+        if not others or not all(map(self._understands, others)) or not await self._has_sent_all():
+            await self.by_gossip()
+            return
+        gossip = self._driver.ask(self._serf.leave)
+        self._driver.ask(self._driver.core.leave)  # at once, and not after the intent has spread
+        telling = asyncio.ensure_future(self._tell_all())
+        try:
+            await asyncio.wait([gossip, telling], return_when=asyncio.FIRST_COMPLETED)
+            if not (telling.done() and telling.result()):
+                await gossip
+        finally:
+            telling.cancel()
+            await asyncio.wait([telling])
+
+    async def _has_sent_all(self) -> bool:
+        """Whether nothing needs the time of a leave by gossip. A push/pull carries user events, but
+        neither broadcasts nor records."""
+        if self._serf.state is not None:
+            try:
+                await self._serf.state.spread(timeout=bounds.LEAVE_CALL_SECONDS)
+            except TimeoutError:
+                return False
+        return not self._driver.core.stats()["user_broadcasts_queued"]
+
+    async def _tell_all(self, but: Container[str] = ()) -> bool:
+        """Returns whether all members that are up have answered. An answer can name further
+        members, which are then told as well."""
+        self._tell_others(but)
+        if calls := self._tell(self._serf.just_left()):
+            with suppress(TimeoutError):
+                async with at_most(bounds.LEAVE_CALL_SECONDS):  # their machines may be gone
+                    await asyncio.wait(calls)
+        while calls := self._tell_others(but):
+            await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
+        others = self._others()
+        return others is not None and all(map(self._has_answered, others))
+
+    def _tell_others(self, but: Container[str]) -> list[asyncio.Future[int]]:
+        return self._tell(each for each in self._others() or () if each.name not in but)
+
+    def _tell(self, members: Iterable[Member]) -> list[asyncio.Future[int]]:
+        """Calls the members that were not called yet. Returns their unfinished calls."""
+        driver, calls = self._driver, []
+        for member in () if driver.closed else filter(self._understands, members):
+            if member.name not in self._calls:
+                ip, port = packed(member.address), member.address.port
+                join = partial(driver.core.join, ip, port, encode_name(member.name))
+                self._calls[member.name] = driver.ask(join)
+            calls.append(self._calls[member.name])
+        return [call for call in calls if not call.done()]
+
+    def _has_answered(self, member: Member) -> bool:
+        call = self._calls.get(member.name)
+        return call is not None and call.done() and call.exception() is None
+
+    def _understands(self, member: Member) -> bool:
+        return self._driver.core.tells_run(encode_name(member.name))
+
+    def _others(self) -> list[Member] | None:
+        """The other members that are up; None if they are too many to call, or the node is
+        closed."""
+        driver = self._driver
+        if driver.closed or driver.size() > bounds.NAMES_AT_ONCE:
+            return None
+        others = [
+            member
+            for member in self._serf.members()
+            if member.name != driver.name and member.status not in (Status.FAILED, Status.LEFT)
+        ]
+        return others if len(others) <= bounds.LEAVE_CALLS_MAX else None

@@ -1,0 +1,59 @@
+"""What a starting node needs to know about its machine. A simulated world has its own version."""
+
+from __future__ import annotations
+
+from gossip._io import bounds, local_nodes
+from gossip._io.addresses import is_reachable, is_unspecified, own_addresses
+from gossip._io.drivers.driver import Driver
+from gossip.config import Config
+from gossip.members import Address
+
+
+class Machine:
+    """The machine of a node with this configuration."""
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+
+    def register(self, driver: Driver) -> None:
+        """Lists the node for others until it is closed.
+
+        Every node is listed before it listens, and listens before it reads the list. So of two
+        nodes that start together, the later one finds the other.
+        """
+        bind, label, sockets = self._config.bind_address, self._config.label, driver.sockets
+        if bind.port:
+            sockets.entry = local_nodes.register(bind, label, sockets.address.port)
+
+    def other_nodes(self, driver: Driver) -> list[Address]:
+        """The other nodes with the same `or free` address and label."""
+        bind = self._config.bind_address
+        if not (self._config.bind_or_free and bind.port):
+            return []
+        # At this address, so that the first connection does not change what the node advertises.
+        own = driver.address.host if self._config.advertise is None else None
+        return [
+            Address(own or host, port)
+            for host, port in local_nodes.local_nodes(bind, self._config.label)
+            if port != driver.sockets.address.port
+        ]
+
+    def addresses_at(self, port: int) -> list[Address]:
+        """The addresses that a node of this machine may have as a member, if it has this port."""
+        hosts = [self._config.bind_address.host]
+        if is_unspecified(hosts[0]):
+            hosts = [str(ip) for _, ip in own_addresses() if is_reachable(str(ip))]
+        if self._config.advertise_address is not None:
+            hosts.append(self._config.advertise_address.host)
+        return [Address(host, port) for host in hosts]
+
+    def is_member(self, address: Address, driver: Driver) -> bool:
+        """Whether the node at this local address is a member that is up."""
+        return any(map(driver.up_at, self.addresses_at(address.port)))
+
+    async def ping(self, address: Address, driver: Driver) -> str:
+        """Returns `answered`, `refused` or `silent`."""
+        from gossip._io.reporting.outside import ping  # most starts need no ping
+
+        keys, label = driver.keyring.keys, self._config.label
+        return await ping(address, keys, label, bounds.LOCAL_PING_SECONDS)

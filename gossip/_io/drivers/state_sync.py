@@ -1,0 +1,73 @@
+"""Decides when the replicated state of a new node is complete: `node.state.ready`."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+
+from gossip._core import Records
+from gossip._io import bounds
+from gossip._io.drivers.layer import Host
+from gossip._patience import at_most
+from gossip.errors import ClosedError
+
+_log = logging.getLogger("gossip")
+
+_POLL_SECONDS = 0.25
+
+
+class StateSync:
+    """The first exchange of records with a pool; see core/state/sync.pxi."""
+
+    def __init__(self) -> None:
+        self.ready = False
+        self._task: asyncio.Task[None] | None = None
+
+    async def run(
+        self,
+        driver: Host,
+        records: Records,
+        expects_others: Callable[[], bool],
+        timeout: float | None,
+    ) -> None:
+        """Waits for the records of the pool, but not for long. The exchange goes on after that.
+
+        expects_others: whether there may be a pool that the node has not reached yet. This does
+        not wait for such a pool, but the state is not ready without it.
+        """
+
+        def is_cut_off() -> bool:
+            return not driver.joined and expects_others()
+
+        async def sync() -> None:
+            while is_cut_off():  # no event says that a stalled node has ended
+                await asyncio.sleep(_POLL_SECONDS)
+            with suppress(ClosedError):
+                await driver.ask(records.sync)
+                self.ready = True
+
+        await self.stop()
+        if driver.closed:
+            return
+        self.ready = False
+        self._task = task = driver.loop.create_task(sync())
+        if is_cut_off():
+            return
+        seconds = bounds.STATE_SYNC_SECONDS
+        seconds = seconds if timeout is None else min(seconds, timeout)
+        try:
+            async with at_most(seconds):
+                await asyncio.wait([task])
+        except TimeoutError:
+            text = (
+                "%s: not all records of the pool have arrived within %g s: node.state is "
+                "incomplete until node.state.ready is true"
+            )
+            _log.warning(text, driver.name, seconds)
+
+    async def stop(self) -> None:
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.wait([self._task])

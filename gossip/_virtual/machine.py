@@ -1,0 +1,53 @@
+"""The list of a machine's nodes in virtual time, which a starting node reads as a real one does."""
+
+from __future__ import annotations
+
+from gossip._io.drivers import machine
+from gossip._io.drivers.driver import Driver
+from gossip._virtual.host import HERE
+from gossip.config import Config, Default
+from gossip.members import Address
+
+
+class Machine(machine.Machine):
+    """Each simulated process has a host of its own, but workers share a machine. So a node without
+    `bind` and `seeds` finds nodes on all hosts.
+
+    listed: all nodes of the world that were registered, which all machines share.
+    """
+
+    def __init__(self, config: Config, listed: dict[Driver, Machine]) -> None:
+        super().__init__(config)
+        self._listed = listed
+        self._process = HERE.get()
+
+    def register(self, driver: Driver) -> None:
+        for closed in [each for each in self._listed if each.closed]:
+            del self._listed[closed]
+        if self._config.bind_address.port:
+            self._listed[driver] = self
+
+    def other_nodes(self, driver: Driver) -> list[Address]:
+        return [
+            other.address
+            for other, its in self._listed.items()
+            if other is not driver and not other.closed and self._finds(its)
+        ]
+
+    def _finds(self, other: Machine) -> bool:
+        ours, theirs = self._config, other._config
+        anywhere = not ours.seeds and all(isinstance(each.bind, Default) for each in (ours, theirs))
+        return (
+            ours.bind_or_free
+            and (ours.bind_address, ours.label) == (theirs.bind_address, theirs.label)
+            and (anywhere or self._process.host is other._process.host)
+        )
+
+    def is_member(self, address: Address, driver: Driver) -> bool:
+        return driver.up_at(address)
+
+    async def ping(self, address: Address, driver: Driver) -> str:
+        for other, its in self._listed.items():
+            if other.address == address and not other.closed:
+                return "silent" if its._process.thaws > driver.loop.time() else "answered"
+        return "refused"

@@ -7,7 +7,6 @@ import errno
 import logging
 import socket
 import sys
-import threading
 
 import pytest
 import uvloop
@@ -16,6 +15,7 @@ import gossip
 import gossip.consensus
 from gossip.consensus import engine
 from gossip.consensus.line import Line, LineEnded
+from tests.waiting import stall
 
 PATIENCE = 60.0
 
@@ -153,7 +153,7 @@ def test_a_leader_that_was_elected_while_the_loop_stood_still_is_one(tmp_path, m
             waiting = asyncio.create_task(group.wait_for_leader(timeout=0.01))
             electing = asyncio.create_task(group._engine.ask("elect", state))
             await asyncio.sleep(0)
-            threading.Event().wait(0.1)
+            stall(0.1)
             assert (await waiting).leader == "a"
             await electing
 

@@ -51,7 +51,7 @@ def turn(name: str, answer: Callable[[str], object]) -> object:
         try:
             return await leads.wait_for_turn(name)
         finally:
-            await asyncio.wait(background.tasks, timeout=60.0)
+            await asyncio.wait_for(asyncio.wait(background.tasks), 60.0)
 
     return asyncio.run(main())
 
@@ -115,7 +115,7 @@ async def test_a_lead_given_up_while_it_was_asked_for_does_not_stay_in_the_queue
     for _ in range(20):  # a release that does not wait for the place is over by then
         await asyncio.sleep(0)
     arrives.set()
-    await asyncio.wait(background.tasks, timeout=60.0)
+    await asyncio.wait_for(asyncio.wait(background.tasks), 60.0)
     assert not queue
 
 

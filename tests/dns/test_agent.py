@@ -18,10 +18,7 @@ from gossip.catalog import Services, readiness
 from gossip.catalog.readiness import Readiness
 from tests.catalog.nodes import node, services
 from tests.io.test_command_agent import PATIENCE, agent
-
-
-async def a_moment() -> None:
-    await asyncio.wait([asyncio.get_running_loop().create_future()], timeout=0.02)
+from tests.waiting import until
 
 
 async def test_an_agent_answers_dns_for_services_of_other_nodes():
@@ -43,16 +40,17 @@ async def test_an_agent_answers_dns_for_services_of_other_nodes():
             question = dns.message.make_query("web.service.consul", kind)
             return await dns.asyncquery.udp(question, "127.0.0.1", port=port, timeout=PATIENCE)
 
+        async def instances() -> list[str]:
+            return [str(each) for records in (await asked("SRV")).answer for each in records]
+
+        async def none_is_left() -> bool:
+            return not await instances()
+
         assert (await asked("A")).rcode() == dns.rcode.NXDOMAIN
         async with services("b", seeds=[a.address]) as b:
             await b.register("web", port=80)
-            async with asyncio.timeout(PATIENCE):
-                while not (reply := await asked("SRV")).answer:
-                    await a_moment()
-            assert str(reply.answer[0][0]) == "1 1 80 b.node.dc1.consul."
-        async with asyncio.timeout(PATIENCE):
-            while (await asked("SRV")).answer:  # it has left
-                await a_moment()
+            assert await until(instances, every=0.02) == ["1 1 80 b.node.dc1.consul."]
+        await until(none_is_left, every=0.02)
         a.signal(signal.SIGTERM)
         assert (await a.end())[0] == 0
 

@@ -21,6 +21,7 @@ from gossip.servers.dns import Server
 from gossip.servers.dns.answers import answer
 from tests.catalog.nodes import SECONDS_MAX, node, services, until
 from tests.dns.test_repeater import drawn, question
+from tests.waiting import stall
 
 WEB = question("web.service.consul", size=1232)
 
@@ -121,7 +122,7 @@ async def test_a_member_that_falls_silent_while_the_loop_stands_still_is_in_no_a
             while hosts(await client.repeated()) != [1, 2]:
                 await asyncio.sleep(0)
         while (it := a.node.member("b")).status is not gossip.Status.FAILED and not it.silent:
-            select.select([], [], [], 0.01)  # b needs the loop to answer
+            stall(0.01)  # b needs the loop to answer
         assert client.without_the_loop() is None
 
 

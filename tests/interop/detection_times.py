@@ -76,10 +76,6 @@ async def told_of(
                 return float(line["at"])
 
 
-async def pass_time(seconds: float) -> None:
-    await asyncio.wait([asyncio.get_running_loop().create_future()], timeout=seconds)
-
-
 async def real_pool(kills: int, chance: random.Random) -> list[float]:
     """The seconds from each kill to its first suspicion."""
     told: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
@@ -88,18 +84,18 @@ async def real_pool(kills: int, chance: random.Random) -> list[float]:
     try:
         for node in nodes:
             await node.start(told)
-            await pass_time(1 / NODES)
+            await asyncio.sleep(1 / NODES)
         for node in nodes[1:]:
             node.say({"id": 1, "do": "join", "seeds": [nodes[0].address]})
         await told_of(told, "joined", [node.name for node in nodes], NODES * (NODES - 1))
-        await pass_time(3 + chance.random())
+        await asyncio.sleep(3 + chance.random())
         for victim in chance.sample(nodes, kills):
             while not told.empty():
                 told.get_nowait()
             began = time.monotonic()
             await victim.kill()
             times.append(await told_of(told, "suspected", [victim.name], 1) - began)
-            await pass_time(chance.random())
+            await asyncio.sleep(chance.random())
     finally:
         for node in nodes:
             if hasattr(node, "process") and node.process.returncode is None:

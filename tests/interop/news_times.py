@@ -119,10 +119,6 @@ def datagrams() -> int:
     return int(values[names.index("OutDatagrams")])
 
 
-async def pass_time(seconds: float) -> None:
-    await asyncio.wait([asyncio.get_running_loop().create_future()], timeout=seconds)
-
-
 async def known(agents: Iterable[Agent], what: str, name: str, act: Awaitable[object]) -> float:
     """Milliseconds from when `act` begins until the last of these agents has told the news."""
     told = [agent.saw(TOLD[agent.is_serf][what].format(name)) for agent in agents]
@@ -165,7 +161,7 @@ async def measure(
         for number in range(1, size):
             others.append(await start(number))
             await known([first], "join", others[-1].name, join(others[-1], first))
-        await pass_time(size / 3)  # until the news of so many joins is old
+        await asyncio.sleep(size / 3)  # until the news of so many joins is old
         client = await stack.enter_async_context(Client(first.rpc))
         agents = [first, *others]
         sent, used = datagrams(), sum(agent.processor_time() for agent in agents)
@@ -177,7 +173,7 @@ async def measure(
                 ("event", name, lambda name=name: client.send_event(name, coalesce=False)),
                 ("tags", first.name, lambda name=name: client.set_tags({"round": name})),
             ):
-                pace = asyncio.create_task(pass_time(PACE))
+                pace = asyncio.create_task(asyncio.sleep(PACE))
                 found[what].append(await known(others, what, about, act()))
                 await pace
         node_seconds = size * (time.monotonic() - began)

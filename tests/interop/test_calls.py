@@ -21,6 +21,7 @@ from tests.interop.lab.addresses import Network
 from tests.interop.lab.agent import GOSSIP, Agent
 from tests.interop.lab.process import Process
 from tests.mesh.pool import call, exchanged, program, said
+from tests.waiting import fault_lasts, repeat
 
 POSTGRES = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
 
@@ -172,15 +173,16 @@ async def test_long_answers_and_websockets_pass():
 
 async def while_calling(at, work):
     """Makes one call after the other, each by a new connection, until the work is done."""
+
+    async def call():
+        assert await said(at) == b"hi"
+
     task = asyncio.ensure_future(work)
     try:
-        while not task.done():
-            assert await said(at) == b"hi"
-            await asyncio.wait([task], timeout=0.02)
-        await task
+        await repeat(call, until=task, every=0.02)
     finally:
         task.cancel()
-    assert await said(at) == b"hi"
+    await call()
 
 
 async def passing(agent, count):
@@ -217,7 +219,7 @@ async def test_no_call_fails_when_a_proxy_hangs_and_is_killed():
         calls = [asyncio.create_task(said(at)) for _ in range(10)]
         assert await calls[0] == b"hi"
         calls += [asyncio.create_task(said(at)) for _ in range(10)]
-        await asyncio.wait(calls[10:], timeout=0.1)  # some are in its handshake now
+        await fault_lasts(0.1)  # some calls are in a handshake with the stopped proxy now
         first.kill()
         assert await asyncio.gather(*calls) == [b"hi"] * 20
         await while_calling(at, passing(pool.agents[0], 1))

@@ -22,6 +22,7 @@ from tests.interop.lab.child import Child, Refused
 from tests.interop.lab.serf import SerfAgent
 from tests.interop.lab.serf_pool import until
 from tests.interop.lab.timings import LAN
+from tests.waiting import nothing_happens
 
 RELEASED = Path(__file__).resolve().parents[2] / "build/peers/released"
 FIRST, SECOND, THIRD = "a2b70cd", "e8e75fa", "d305b21"
@@ -207,10 +208,11 @@ async def nobody_is_suspected(pool, seconds):
         asyncio.ensure_future(node.saw("suspected", 2 * seconds, since=len(node.events)))
         for node in pool
     ]
-    seen, _ = await asyncio.wait(watches, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
-    for watch in watches:
-        watch.cancel()
-    assert not seen, [watch.result().fields for watch in seen]
+    try:
+        await nothing_happens(*watches, seconds=seconds)
+    finally:
+        for watch in watches:
+            watch.cancel()
 
 
 @pytest.mark.cell(SIZE, seconds=60)

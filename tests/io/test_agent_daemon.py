@@ -31,15 +31,14 @@ from gossip.catalog import programs
 from gossip.cli.main import main
 from gossip.rpc import Client
 
+from ..waiting import until
 from .nodes import SLOW_ENOUGH, next_of, node, serf_node
 from .test_command_agent import HEARS_HANGUPS, PATIENCE, agent
 
 
 async def appears(path: Path, text: str = "") -> str:
     """The content of a file when it has this text."""
-    async with asyncio.timeout(PATIENCE):
-        while not path.exists() or text not in path.read_text() or not path.read_text():
-            await asyncio.wait([asyncio.get_running_loop().create_future()], timeout=0.02)
+    await until(lambda: path.exists() and path.read_text() and text in path.read_text(), PATIENCE)
     return path.read_text()
 
 
@@ -53,9 +52,7 @@ def runs(pid: int) -> bool:
 
 async def ends(pid: int) -> None:
     """Waits for the end of a process that was sent a signal."""
-    async with asyncio.timeout(PATIENCE):
-        while runs(pid):
-            await asyncio.wait([asyncio.get_running_loop().create_future()], timeout=0.02)
+    await until(lambda: not runs(pid), PATIENCE)
 
 
 def test_a_handler_is_told_of_members_and_events_and_answers_a_query(tmp_path: Path) -> None:

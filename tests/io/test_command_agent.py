@@ -23,6 +23,7 @@ from gossip.agent.config.sources import gather
 from gossip.agent.kind import called_by_bare, seeds_are_bare
 from gossip.cli.main import main
 
+from ..waiting import until
 from .nodes import node, serf_node
 
 PROGRAM = [sys.executable, "-m", "gossip"]
@@ -254,9 +255,7 @@ async def test_a_node_with_services_refuses_a_bare_member_and_says_what_to_do(
         with pytest.raises(gossip.JoinError):
             await x.join(str(a.address))
         heeding = asyncio.create_task(called_by_bare(a, lambda: ["web"]))
-        async with asyncio.timeout(PATIENCE):
-            while "with serf = false" not in caplog.text:
-                await asyncio.wait([heeding], timeout=0.02)
+        await until(lambda: "with serf = false" in caplog.text)
         assert "the bare memberlist member at 127.0.0.1 cannot join" in caplog.text
         heeding.cancel()
 

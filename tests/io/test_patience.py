@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import socket
-import threading
 
 import pytest
 
 from gossip import _patience
 from gossip._patience import at_most
+from tests.waiting import stall
 
 from .nodes import alive, node, stranger
 
@@ -27,7 +27,7 @@ async def test_an_answer_that_came_while_the_loop_stood_still_is_no_timeout() ->
         asking = asyncio.create_task(ask())
         await asyncio.sleep(0)
         theirs.send(b"an answer")
-        threading.Event().wait(0.1)
+        stall(0.1)
         assert await asking == b"an answer"
 
 
@@ -35,13 +35,13 @@ async def test_a_seed_that_would_have_answered_while_the_loop_stood_still_is_joi
     async with node("a") as a, node("b") as b:
         joining = asyncio.create_task(b.join(str(a.address), timeout=0.01))
         await asyncio.sleep(0)
-        threading.Event().wait(0.1)
+        stall(0.1)
         assert (await joining).reached == 1
 
 
 async def wait_for_ever(blocked: float) -> None:
     async with at_most(0.01):
-        threading.Event().wait(blocked)
+        stall(blocked)
         await asyncio.Event().wait()
 
 
@@ -58,5 +58,5 @@ async def test_a_member_that_joined_while_the_loop_stood_still_was_waited_for() 
         await asyncio.sleep(0)
         with stranger() as bare:
             bare.sendto(alive("b", "127.0.0.1", 1), tuple(a.address))
-            threading.Event().wait(0.1)
+            stall(0.1)
         assert [member.name for member in await waiting] == ["a", "b"]

@@ -20,6 +20,7 @@ import pytest
 import gossip
 from gossip._io.drivers.state_file import Database
 from tests.manual import block
+from tests.waiting import stall, until
 
 from .nodes import SECONDS_MAX, serf_node
 from .processes import running
@@ -84,12 +85,6 @@ def days_pass(path: Path, days: int, hours: int = 0) -> None:
 
 def earlier(stamp: bytes, days: int) -> bytes:
     return (int.from_bytes(stamp[:6], "big") - days * 86_400_000).to_bytes(6, "big") + stamp[6:]
-
-
-async def until(true: Callable[[], bool]) -> None:
-    async with asyncio.timeout(SECONDS_MAX):
-        while not true():
-            await asyncio.sleep(0)
 
 
 async def test_a_pool_that_was_off_for_days_has_its_records_and_what_it_deleted_stays_deleted(
@@ -350,7 +345,8 @@ async def test_a_start_that_is_cancelled_closes_the_file_when_it_has_been_read(
             if sql.startswith("SELECT at"):  # the node reads
                 loop.call_soon_threadsafe(starting.cancel)
                 assert closing.wait(SECONDS_MAX)
-                closed_early.append(closed.wait(0.1))
+                stall(0.1)  # a slow disk
+                closed_early.append(closed.is_set())
             return super().execute(sql, *rest)
 
         def close(self) -> None:

@@ -21,6 +21,7 @@ import aiohttp
 import pytest
 
 import gossip
+from tests.waiting import repeat
 
 from .nodes import own_loopback
 from .processes import need, running
@@ -109,11 +110,7 @@ async def until_heard(speaker, listener, word):
         while await listener.hear() != word:
             pass
 
-    heard = asyncio.create_task(listen())
-    while not heard.done():
-        await speaker.say(word)
-        await asyncio.wait([heard], timeout=0.2)
-    await heard
+    await repeat(lambda: speaker.say(word), until=asyncio.create_task(listen()), every=0.2)
 
 
 async def talk(clients, round_):

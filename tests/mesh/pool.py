@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
@@ -32,12 +32,6 @@ def url_of(at: Agent) -> str:
 async def rule(at: Agent, action: str, source: str = "web", destination: str = "db") -> None:
     path = f"connect/intentions/exact?source={source}&destination={destination}"
     assert (await at.ask(path, {"Action": action})).status == 200
-
-
-async def until(true: Callable[[], object]) -> None:
-    async with asyncio.timeout(SECONDS_MAX):
-        while not true():
-            await asyncio.sleep(0)
 
 
 @asynccontextmanager

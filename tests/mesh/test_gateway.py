@@ -23,6 +23,7 @@ from ..http import test_elsewhere
 from ..http.signing import NEXT, secret
 from ..io.nodes import own_loopback
 from ..tls.test_transport import first_message
+from ..waiting import until
 from .pool import (
     ANYWHERE,
     agent,
@@ -33,7 +34,6 @@ from .pool import (
     rule,
     said,
     started,
-    until,
     url_of,
 )
 from .test_proxy import as_instance, logged

@@ -27,7 +27,8 @@ from gossip.mesh import Mesh, RefusedError, UnreachableError, blocking, caller
 
 from ..catalog.nodes import SECONDS_MAX, services
 from ..io.nodes import blocking_node
-from .pool import KEY, agent, call, echo, exchanged, program, proxy, rule, said, until, url_of
+from ..waiting import until
+from .pool import KEY, agent, call, echo, exchanged, program, proxy, rule, said, url_of
 
 
 @asynccontextmanager

@@ -25,6 +25,7 @@ from gossip.mesh.proxy import Plan, Proxy
 
 from ..http.signing import secret
 from ..io.nodes import SERF, own_loopback
+from ..waiting import until
 from .pool import (
     agent,
     call,
@@ -36,7 +37,6 @@ from .pool import (
     rule,
     said,
     started,
-    until,
     url_of,
 )
 

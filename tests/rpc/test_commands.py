@@ -25,6 +25,7 @@ from gossip.desk.findings import CODES
 from gossip.rpc import PoolMember, Server
 from tests.io import nodes
 from tests.rpc import agents
+from tests.waiting import repeat
 
 AUTH_KEY = "a key of the RPC"
 
@@ -207,9 +208,11 @@ async def test_what_happens_is_printed_as_long_as_the_agent_runs() -> None:
         monitor = await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=pipe)
         assert monitor.stdout is not None
         line = asyncio.create_task(monitor.stdout.readline())
-        while not line.done():  # nobody tells when it listens
+
+        async def send() -> None:
             server.node.send_event("deploy", b"v7", coalesce=False)
-            await asyncio.wait([line], timeout=0.2)
+
+        await repeat(send, until=line, every=0.2)  # the monitor does not say when it listens
         assert b" event      deploy 'v7' (time " in line.result()
         await server.close()
         _, errors = await monitor.communicate()

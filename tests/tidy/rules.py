@@ -232,19 +232,24 @@ def matches(pattern: re.Pattern[str], path: str, text: str) -> Iterator[str]:
             yield f"{path}:{number}: {found.group().strip()!r}"
 
 
+# `asyncio.sleep(0)` only gives the loop a turn. The other forms are sleeps under another name.
+SLEEP = re.compile(
+    r"(\w+\.)*sleep\((?!0\)).*"
+    r"|(asyncio\.)?wait\(.*timeout=.*"
+    r"|.*Event\(\)\.wait\([^)].*"
+    r"|.*wait_for\(.*(Event\(\)\.wait|create_future)\(\).*"
+    r"|.*select\(\[\], \[\], \[\].*"
+)
+
+
 def sleeps(path: str, text: str) -> Iterator[str]:
-    """A test waits for what it waits for; `asyncio.sleep(0)` only gives the loop a turn."""
+    """A test waits for an event, or uses a helper of tests/waiting.py."""
     for node in nodes(text):
         if not isinstance(node, ast.Call):
             continue
-        name = node.func.attr if isinstance(node.func, ast.Attribute) else ""
-        if isinstance(node.func, ast.Name):
-            name = node.func.id
-        yields_only = (
-            node.args and isinstance(node.args[0], ast.Constant) and not node.args[0].value
-        )
-        if name == "sleep" and not yields_only:
-            yield f"{path}:{node.lineno}: sleeps"
+        name = getattr(node.func, "attr", None) or getattr(node.func, "id", None)
+        if name in ("sleep", "wait", "wait_for", "select") and SLEEP.fullmatch(ast.unparse(node)):
+            yield f"{path}:{node.lineno}: sleeps; wait for an event, or see tests/waiting.py"
 
 
 def module_of(path: str) -> str:

@@ -77,8 +77,8 @@ def test_nothing_names_a_machine_or_a_registry() -> None:
 
 
 def test_no_test_sleeps() -> None:
-    """Except in virtual time, where that is how a test lets time pass."""
-    real = re.compile("tests/(?!virtual/)")
+    """Except in virtual time, and in the programs that measure times."""
+    real = re.compile(r"tests/(?!virtual/|waiting\.py|interop/\w+(?<!test_news)_times\.py)")
     tests = ((path, text) for path, text in PYTHON.items() if real.match(path))
     assert_none(fault for item in tests for fault in rules.sleeps(*item))
 

@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.engine.pool import WITHIN, Member, last, pool
+from tests.interop.engine.pool import WITHIN, Member, pool
 from tests.interop.lab.cable import Cable
 from tests.interop.lab.child import Refused
+from tests.waiting import fault_lasts
 
 SESSION = 8.0  # seconds until a process that does not answer loses its leads
 
@@ -32,7 +33,7 @@ async def leader_stopped(seconds: float) -> dict[str, float]:
         os.kill(engine, signal.SIGSTOP)
         try:
             new = await new_one.saw("leads", WITHIN)
-            await last(stopped + seconds - time.monotonic())
+            await fault_lasts(stopped + seconds - time.monotonic())
         finally:
             woken = time.monotonic()
             os.kill(engine, signal.SIGCONT)
@@ -78,7 +79,7 @@ async def leader_cut_off(seconds: float) -> dict[str, float]:
             assert new["fence"] > old["fence"]
             assert new["clock"] > lost["clock"]
             await next_one.call("set", name="billing", key="a", value="new")
-            await last(cut + seconds - time.monotonic())
+            await fault_lasts(cut + seconds - time.monotonic())
             lasted = time.monotonic() - cut
             cable.mend()
             with pytest.raises(Refused, match=r"LeadLost|TimeoutExpired"):

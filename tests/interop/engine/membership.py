@@ -13,7 +13,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.interop.engine.bare import Server
-from tests.interop.engine.pool import WITHIN, last, pool
+from tests.interop.engine.pool import WITHIN, pool
+from tests.waiting import fault_lasts, until
 
 
 async def founded_once(seeds: range) -> dict[str, float]:
@@ -39,14 +40,16 @@ async def found(chance: random.Random, name: str) -> None:
                 await newcomer.engine.start()
                 running.append(newcomer)
                 await cut(running, chance, nobody.getsockname()[1])
-                await last(chance.uniform(0, 0.6))
+                await fault_lasts(chance.uniform(0, 0.6))
             for _ in range(chance.randrange(4)):
                 await cut(running, chance, nobody.getsockname()[1])
-                await last(chance.uniform(0, 0.6))
-            async with asyncio.timeout(WITHIN):
-                while sum(bool(server.group) for server in servers) < 3:
-                    await cut(running, None, 0)
-                    await last(0.1)  # gossip tells of a group when there is one
+                await fault_lasts(chance.uniform(0, 0.6))
+
+            async def three_have_a_group() -> bool:
+                await cut(running, None, 0)  # gossip tells of a group when there is one
+                return sum(bool(server.group) for server in servers) >= 3
+
+            await until(three_have_a_group, WITHIN, every=0.1)
             groups = {said["group"] for server in servers for said in server.told} - {""}
             assert len(groups) == 1, f"{name}: {groups}"
         finally:
@@ -68,7 +71,7 @@ async def voter_replaced() -> dict[str, float]:
         before = await first.status(lambda s: len(s["voters"]) == 3)
         ctl.members["ctl-3"].kill()
         await first.saw("failed", WITHIN, name="ctl-3")
-        await last(4.0)  # twice the time after which a spare would replace it
+        await fault_lasts(4.0)  # twice the time after which a spare would replace it
         began, spare = time.monotonic(), await ctl.start(4, replace_after=2.0)
         assert (await spare.call("get", key="kept"))[0] == "it"
         status = await spare.status(lambda s: s["voters"] == ["ctl-1", "ctl-2", "ctl-4"])

@@ -152,12 +152,6 @@ async def gone(process: int) -> None:
             os.close(end)
 
 
-async def last(seconds: float) -> None:
-    """How long a fault lasts, where that is what is tried."""
-    with suppress(TimeoutError):
-        await asyncio.wait_for(asyncio.Event().wait(), seconds)
-
-
 async def go_test(**settings: str) -> None:
     """Runs the engine's own tests."""
     go = await asyncio.create_subprocess_exec(

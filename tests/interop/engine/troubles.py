@@ -10,7 +10,8 @@ from itertools import pairwise
 from pathlib import Path
 
 from tests.interop.engine.crashes import snapshots
-from tests.interop.engine.pool import ROOT, WITHIN, Member, last, pool
+from tests.interop.engine.pool import ROOT, WITHIN, Member, pool
+from tests.waiting import fault_lasts
 
 HOUR = 3600
 DISK_BYTES = 32 << 20
@@ -112,7 +113,7 @@ async def clock_shifted(seconds: float) -> dict[str, float]:
             python, engine = await off_by(leader)
             assert abs(python - ahead) < 60
             assert abs(engine - ahead) < 60
-            await last(seconds)
+            await fault_lasts(seconds)
         for member in members:
             assert member.count("leads") == 1
             assert not member.count("lost")

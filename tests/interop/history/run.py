@@ -19,10 +19,11 @@ from contextlib import AsyncExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
 
-from tests.interop.engine.pool import KEY, PACKAGES, ROOT, SITE, last
+from tests.interop.engine.pool import KEY, PACKAGES, ROOT, SITE
 from tests.interop.history import client
 from tests.interop.history.check import Call, wrong_answers, wrong_end
 from tests.interop.lab.cable import Cable, Side
+from tests.waiting import fault_lasts
 
 WITHIN = 90.0
 RELEASED = ROOT / "build/peers/released/e8e75fa"
@@ -172,7 +173,7 @@ async def killed(run: Run, agent: Agent) -> None:
 async def stood_still(run: Run, agent: Agent) -> None:
     assert agent.process is not None
     agent.process.send_signal(signal.SIGSTOP)
-    await last(8.0)
+    await fault_lasts(8.0)
     agent.process.send_signal(signal.SIGCONT)
 
 
@@ -181,7 +182,7 @@ async def disk_full(run: Run, agent: Agent) -> None:
     assert agent.process is not None
     hard = resource.prlimit(agent.process.pid, resource.RLIMIT_FSIZE)[1]
     resource.prlimit(agent.process.pid, resource.RLIMIT_FSIZE, (0, hard))
-    await last(4.0)
+    await fault_lasts(4.0)
     resource.prlimit(agent.process.pid, resource.RLIMIT_FSIZE, (hard, hard))
 
 
@@ -189,7 +190,7 @@ async def started_full(run: Run, agent: Agent) -> None:
     """It crashes, and starts again with a full disk."""
     await agent.end(signal.SIGKILL)
     await agent.start("prlimit", "--fsize=0:")
-    await last(8.0)
+    await fault_lasts(8.0)
     assert agent.process is not None
     resource.prlimit(agent.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
 
@@ -200,7 +201,7 @@ async def wiped(run: Run, agent: Agent) -> None:
     for folder in filter(Path.is_dir, agent.folder.iterdir()):
         shutil.rmtree(folder)
     await agent.start()
-    await last(15.0)  # until its new engine votes
+    await fault_lasts(15.0)  # until its new engine votes
 
 
 async def engine_killed(run: Run, agent: Agent) -> None:
@@ -222,7 +223,7 @@ async def most_stood_still(run: Run, agent: Agent) -> None:
 
 async def cut_off(run: Run, agent: Agent) -> None:
     run.cable.cut()
-    await last(12.0)
+    await fault_lasts(12.0)
     run.cable.mend()
 
 

@@ -17,10 +17,11 @@ from pathlib import Path
 from subprocess import DEVNULL, PIPE, STDOUT
 
 import gossip
-from tests.interop.engine.pool import PACKAGES, ROOT, SITE, last
+from tests.interop.engine.pool import PACKAGES, ROOT, SITE
 from tests.interop.lab.cable import not_here
 from tests.interop.lab.machines import Machines
 from tests.interop.manual import systemctl
+from tests.waiting import until
 
 PATIENCE = 120.0
 DEBIAN = ROOT / "build/debian/usr"
@@ -73,10 +74,13 @@ def without_pip(text):
 async def eventually(look, pattern):
     """Looks until the text matches, and returns it. Files and pools give no signal to wait for."""
     end = asyncio.get_running_loop().time() + PATIENCE
-    while not re.search(pattern, text := await look(), re.S):
-        assert asyncio.get_running_loop().time() < end, f"no {pattern!r} in:\n{text}"
-        await last(0.2)
-    return text
+
+    async def match():
+        found = re.search(pattern, text := await look(), re.S)
+        assert found or asyncio.get_running_loop().time() < end, f"no {pattern!r} in:\n{text}"
+        return found
+
+    return (await until(match, seconds=None, every=0.2)).string
 
 
 class Job:

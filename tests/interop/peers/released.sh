@@ -10,7 +10,7 @@ for release in a2b70cd e8e75fa d305b21; do
     test -d "$site" && continue
     source=$(mktemp -d)
     git archive "$release" setup.py pyproject.toml README.md LICENSE gossip "*.py" | tar -x -C "$source"
-    (cd "$source" && CFLAGS=-O1 "${PYTHON:-python3}" setup.py -q build --build-lib site) > build/released.log 2>&1 ||
+    (cd "$source" && CFLAGS="-O1 -g0" "${PYTHON:-python3}" setup.py -q build --build-lib site) > build/released.log 2>&1 ||
         { cat build/released.log >&2; exit 1; }
     mkdir -p build/peers/released
     mv "$source/site" "$site"

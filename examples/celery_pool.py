@@ -8,13 +8,12 @@ Celery forks its pool processes: the node is started in each, by the signal `wor
 The broker here is a folder, so that the example needs no server.
 """
 
-import contextlib
 import os
 import tempfile
 from pathlib import Path
 
 from celery import Celery
-from celery.signals import worker_process_init, worker_process_shutdown
+from celery.signals import worker_process_init
 
 import gossip
 
@@ -32,19 +31,13 @@ app.conf.broker_transport_options = {
 
 app.conf.worker_proc_alive_timeout = 30.0  # for the signal's handlers; seeds may take their time
 
-pool = contextlib.ExitStack()  # in each pool process, what its end has to close
 node: gossip.blocking.Node
 
 
 @worker_process_init.connect
 def enter_the_pool(**_: object) -> None:
     global node
-    node = pool.enter_context(gossip.blocking.Node())
-
-
-@worker_process_shutdown.connect
-def leave_the_pool(**_: object) -> None:
-    pool.close()
+    node = gossip.blocking.Node().start()  # it leaves when the process ends
 
 
 @app.task

@@ -1,5 +1,5 @@
-"""gunicorn's side of flask_pool.py: each worker enters the pool when it is ready to serve, and
-leaves it when it exits. Not in `post_fork`: a SIGTERM that came there would be lost.
+"""gunicorn's side of flask_pool.py: each worker enters the pool when it is ready to serve. Not in
+`post_fork`: a SIGTERM that came there would be lost. The node leaves when the worker exits.
 """
 
 workers = 2
@@ -10,9 +10,3 @@ def post_worker_init(worker: object) -> None:
     import flask_pool
 
     flask_pool.enter_the_pool()
-
-
-def worker_exit(server: object, worker: object) -> None:
-    import flask_pool
-
-    flask_pool.pool.close()

@@ -5,24 +5,21 @@
     curl http://127.0.0.1:8000/members
 
 Workers are forked, and a node belongs to the process that started it: it is started after the fork,
-by the hooks in flask_gunicorn.py, with and without `--preload`. Any request, on any thread, may use
+by the hook in flask_gunicorn.py, with and without `--preload`. Any request, on any thread, may use
 it.
 """
-
-import contextlib
 
 from flask import Flask
 
 import gossip
 
 app = Flask(__name__)
-pool = contextlib.ExitStack()  # in each worker, what its end has to close
 node: gossip.blocking.Node
 
 
 def enter_the_pool() -> None:
     global node
-    node = pool.enter_context(gossip.blocking.Node())
+    node = gossip.blocking.Node().start()
 
 
 @app.get("/members")

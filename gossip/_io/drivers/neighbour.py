@@ -126,11 +126,13 @@ class Neighbour:
             self._error = report.seeds[0].contacts[0].error or ""
             if report.reached and (self.known(driver) or not undecided):
                 return True
-            if _has_name_conflict(driver) or is_lasting(self._error) or driver.loop.time() > end:
+            if _has_name_conflict(driver) or is_lasting(self._error):
                 return bool(report.reached)
             if not report.reached and not await self.listens():
                 self._error = ""
                 return False  # it is starting or has ended
+            if driver.loop.time() > end:
+                return bool(report.reached)
             await asyncio.sleep(bounds.NEIGHBOUR_PAUSE)
 
     async def check(self, driver: Driver) -> None:

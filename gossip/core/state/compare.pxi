@@ -77,8 +77,7 @@ cdef void compare_over(swim_t* s) noexcept nogil:
         state.gained_long = False
         push_long(s)
         beacon_soon(s)
-    if state.answered:
-        sync_compared(s)
+    sync_compared(s)
     state.asked = NULL
     if not state.answered:
         state.stats[STATE_COMPARISONS_FAILED] += 1

@@ -50,7 +50,7 @@ cdef struct owner_t:
     size_t bytes
     int64_t since_ns                # when the first of these came while it was unknown
     uint8_t standing
-    uint8_t compared                # with this member, during the first exchange; see sync.pxi
+    uint8_t sync_rank               # of this member in the first exchange; see sync.pxi
     uint8_t name_len
     # The name follows.
 

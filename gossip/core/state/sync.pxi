@@ -8,6 +8,7 @@
 cdef enum:
     SYNC_RETRY_NS = 10000000            # after a comparison that got no answer
     SYNC_TIMEOUT_NS = 250000000         # for an answer, at first; then another member is asked
+    SYNC_COMPARED = 255                 # a `sync_rank`; lower ones count unanswered questions
     SYNC_MARK = 0xC3                    # msgpack's true, with which no record begins
 
 
@@ -19,7 +20,7 @@ cdef void sync_begin(swim_t* s) noexcept nogil:
     state.retry_ns = SYNC_RETRY_NS
     state.sync_timeout_ns = SYNC_TIMEOUT_NS
     for i in range(state.peer_count):
-        state.peers[i].compared = False
+        state.peers[i].sync_rank = 0
 
 
 cdef bint sync_unfinished(swim_t* s) noexcept nogil:
@@ -27,17 +28,19 @@ cdef bint sync_unfinished(swim_t* s) noexcept nogil:
     cdef state_t* state = state_of(s)
     cdef uint32_t i
     for i in range(state.peer_count if state.syncing and not state.synced else 0):
-        if not state.peers[i].compared:
+        if state.peers[i].sync_rank != SYNC_COMPARED:
             return True
     return False
 
 
 cdef owner_t* next_to_compare(swim_t* s) noexcept nogil:
-    """All in turn, except those that the first exchange has finished with. There must be peers."""
+    """All in turn, but in the first exchange one of the lowest rank. There must be peers."""
+    cdef state_t* state = state_of(s)
     cdef owner_t* peer = next_peer(s)
-    if sync_unfinished(s):
-        while peer.compared:
-            peer = next_peer(s)
+    cdef uint32_t i
+    for i in range(state.peer_count if state.syncing else 0):
+        if state.peers[i].sync_rank < peer.sync_rank:
+            peer = state.peers[i]
     return peer
 
 
@@ -87,10 +90,14 @@ cdef void sync_timed_out(swim_t* s) noexcept nogil:
 
 
 cdef void sync_compared(swim_t* s) noexcept nogil:
-    """A comparison has gone through all buckets."""
+    """A comparison has gone through all buckets, or has got no answer."""
     cdef state_t* state = state_of(s)
+    if not state.answered:
+        if state.asked != NULL and state.asked.sync_rank < SYNC_COMPARED - 1:
+            state.asked.sync_rank += 1
+        return
     if state.asked != NULL:
-        state.asked.compared = True
+        state.asked.sync_rank = SYNC_COMPARED
     state.synced = state.synced or not state.asked_syncs
     sync_continue(s)
 

@@ -13,9 +13,11 @@ from __future__ import annotations
 import os
 import shlex
 import shutil
+import subprocess
 import sys
 import sysconfig
 from glob import glob
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
@@ -37,8 +39,6 @@ DIRECTIVES: dict[str, object] = {
     "initializedcheck": False,
     "embedsignature": False,
     "autotestdict": False,
-    # ARCHITECTURE.md says what that asks of an extension. 3.13t turns the GIL on instead.
-    "freethreading_compatible": sys.version_info >= (3, 14),
 }
 
 SANITIZERS = {
@@ -89,20 +89,41 @@ def missing() -> str:
 
 
 class BuildExtensions(build_ext):
-    """Builds anew what was built with other switches: times of files do not tell."""
+    """Builds the extensions in parallel, and again if a switch has changed: file times do not
+    show that."""
 
     def finalize_options(self) -> None:
         super().finalize_options()
-        self.cython_directives = DIRECTIVES
-        self.cython_line_directives = enabled("GOSSIP_DEBUG") or enabled("GOSSIP_COVERAGE")
-
-    def run(self) -> None:
+        self.parallel = self.parallel or os.cpu_count()
         self.force = (
             self.force or switched() or enabled("GOSSIP_COVERAGE") or enabled("GOSSIP_SANITIZE")
         )
+
+    def run(self) -> None:
         super().run()
         LAST_SWITCHES.parent.mkdir(exist_ok=True)
         LAST_SWITCHES.write_text(switches())
+
+    def build_extension(self, extension: Extension) -> None:
+        extension.sources = [str(translated(Path(extension.sources[0]), extension.depends))]
+        super().build_extension(extension)
+
+
+def translated(source: Path, parts: list[str]) -> Path:
+    """The C file of an extension. All builds with the same Cython options share that file.
+
+    Cython is not thread-safe, so it runs as a process.
+    """
+    lines = enabled("GOSSIP_DEBUG") or enabled("GOSSIP_COVERAGE")
+    folder = f"cython-{version('cython')}{'-lines' if lines else ''}"
+    target = Path("build", folder, source.with_suffix(".c").name)
+    changed = max(os.path.getmtime(path) for path in (source, __file__, *parts))
+    if not target.exists() or target.stat().st_mtime < changed:
+        target.parent.mkdir(parents=True, exist_ok=True)
+        command = [sys.executable, "-m", "cython", source, "--output-file", target]
+        command += [f"--directive={name}={value}" for name, value in DIRECTIVES.items()]
+        subprocess.run([*command, *["--line-directives"] * lines], check=True)
+    return target
 
 
 class Package(Distribution):
@@ -137,7 +158,7 @@ def compile_arguments() -> list[str]:
     elif enabled("GOSSIP_DEBUG"):
         arguments += ["-fno-omit-frame-pointer", "-g", *optimization("-O0")]
     else:
-        arguments += optimization("-O3")
+        arguments += ["-g0", *optimization("-O3")]  # Python's -g takes a quarter of the time
     return arguments
 
 
@@ -150,7 +171,8 @@ def macros() -> list[tuple[str, str | None]]:
         (name, "1") for name in ("GOSSIP_PLANTED", "GOSSIP_PORTABLE") if enabled(name)
     ]
     if FREE_THREADED:
-        return chosen
+        # ARCHITECTURE.md says what that asks of an extension. 3.13t turns the GIL on instead.
+        return [("CYTHON_FREETHREADING_COMPATIBLE", f"{sys.version_info >= (3, 14):d}"), *chosen]
     return [("Py_LIMITED_API", STABLE_ABI), ("CYTHON_LIMITED_API", "1"), *chosen]
 
 
@@ -164,6 +186,7 @@ def extension(source: str) -> Extension:
     return Extension(
         f"gossip.{name}",
         [source],
+        include_dirs=["gossip"],
         define_macros=macros(),
         depends=faces + sorted(glob(PARTS.get(name, ""), recursive=True)),
         extra_compile_args=compile_arguments(),

@@ -4,7 +4,7 @@ from Cython.Build import cythonize
 from setuptools import Extension, setup
 
 DIRECTIVES = {"boundscheck": False, "wraparound": False, "cdivision": True, "binding": False}
-FLAGS = ["-O3", "-fno-strict-aliasing", "-Wno-unused-function"]
+FLAGS = ["-O3", "-g0", "-fno-strict-aliasing", "-Wno-unused-function"]
 
 setup(
     name="gossip-bench",
@@ -20,7 +20,7 @@ setup(
         ],
         compiler_directives=DIRECTIVES,
         language_level=3,
-        force=True,
+        include_path=["gossip"],
     ),
     packages=[],
 )

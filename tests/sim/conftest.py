@@ -24,7 +24,8 @@ def chosen_seeds() -> list[int]:
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "seed" in metafunc.fixturenames:
-        metafunc.parametrize("seed", chosen_seeds())
+        seeds = [pytest.param(seed, marks=pytest.mark.seeded) for seed in chosen_seeds()]
+        metafunc.parametrize("seed", seeds)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -20,8 +20,9 @@ def test_every_file_that_is_named_exists() -> None:
 def test_every_stage_of_the_gate_is_explained() -> None:
     table = PAGE.split("## The gate")[1].split("\n## ")[0]
     explained = re.findall(r"^\| (\w+) \|", table, re.M)
-    stages = re.findall(r"^stage_(\w+)\(\)", (ROOT / "ci/run").read_text(), re.M)
-    assert sorted(explained) == sorted([*stages, "stage", "stage"])
+    scripts = (ROOT / "ci/run").read_text() + (ROOT / "ci/by_hand.sh").read_text()
+    stages = re.findall(r"^stage_(\w+)\(\)", scripts, re.M)
+    assert sorted(explained) == sorted([*stages, "stage", "stage", "stage"])
 
 
 def test_the_core_among_puppets_does_what_the_page_says(

@@ -1,7 +1,8 @@
 """The long forms, with their figures: `python -m tests.interop.engine [LINE...]`.
 
-All take half an hour. They need root, for networks, disks and processes of their own, and strace.
-Ends with 1 when something did not hold, or took longer than it may.
+`1/2` and `2/2` each name half of the lines. All take half an hour. They need root, for networks,
+disks and processes of their own, and strace. Ends with 1 when something did not hold, or took
+longer than it may.
 """
 
 from __future__ import annotations
@@ -90,6 +91,8 @@ def tried(name: str, line: Line) -> bool:
 
 
 def main(*names: str) -> int:
+    if names in (("1/2",), ("2/2",)):
+        names = tuple(LINES)[int(names[0][0]) - 1 :: 2]
     unknown = set(names) - LINES.keys()
     if unknown:
         print(f"there is no {', '.join(unknown)}: choose among {', '.join(LINES)}")

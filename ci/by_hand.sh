@@ -1,0 +1,124 @@
+# Stages of ci/run that are no part of the gate. ci/run reads this file.
+
+covered=build/covered
+debugged=build/debugged
+
+# The wheels of a release, and each of them run. ci/release.py makes the release.
+stage_wheels() {
+    bash ci/wheels.sh
+    bash ci/try_wheels.sh
+}
+
+# Which lines of the core the tests reach.
+stage_coverage() {
+    variant $covered GOSSIP_COVERAGE=1
+    PYTHONSAFEPATH=1 PYTHONPATH=$PWD/$covered/site closing coverage pytest tests/unit tests/sim
+    (cd $covered && gcov objects/temp*/gossip/_core.gcno) | grep --after-context=1 "core/.*pxi"
+}
+
+# gdb stops in the core and shows its functions; the tests hold without optimisation, too.
+stage_debug() {
+    variant $debugged GOSSIP_DEBUG=1
+    export PYTHONSAFEPATH=1 PYTHONPATH=$PWD/$debugged/site
+    quiet gdb gdb -batch -x ci/gdb_core.py -ex 'enters handle_ping' -ex run -ex backtrace \
+        --args python -m pytest tests/unit/test_swim_ping.py
+    grep 'in message_dispatch (.*) at gossip/core/swim/dispatch.pxi:' "$logs/gdb.txt"
+    tests debug pytest
+}
+
+# On a quiet machine: the targets themselves. `python -m bench.silence_times` measures how
+# soon real agents know of a silent machine, `python -m bench.web_times` what a node costs a web
+# service, and `python -m bench.request_times` a request beside Redis.
+stage_bench() { measure bench; }
+
+# `ci/run full`: the long forms. Each stage takes at most half an hour. Two programs are no stage:
+# tests/interop/false_positives.py compares with memberlist under Lifeguard's load and takes hours,
+# and tests/interop/news_times.py measures how soon news is known beside Go, on a quiet machine.
+full=(long_fuzz long_interop long_quiet long_faults long_engine_1 long_engine_2 long_programs
+    long_manual long_history long_detection long_swarm long_soak long_pythons)
+
+# program NAME MODULE ARGUMENT...: runs a module of tests/ with the installed package.
+program() {
+    local name=$1
+    shift
+    closing "$name" python -P -c 'import runpy, sys; sys.path.append("."); \
+        runpy.run_module(sys.argv.pop(1), run_name="__main__")' "$@"
+}
+
+stage_long_fuzz() {
+    variant $sanitized GOSSIP_SANITIZE=address
+    closing fuzz-long sanitized_run python tests/unit/fuzz.py --count 3000000
+}
+
+stage_long_interop() {
+    local round
+    build_peers
+    for round in 1 2 3; do
+        GOSSIP_REQUIRE_PEERS=1 tests "interop-$round" pytest tests/interop \
+            --ignore tests/interop/manual
+    done
+}
+
+stage_long_quiet() {
+    build_peers
+    GOSSIP_QUIET_SECONDS=300 GOSSIP_REQUIRE_PEERS=1 closing quiet \
+        pytest tests/interop -k quiet -o faulthandler_timeout=600
+}
+
+stage_long_faults() {
+    build_peers
+    ci/debian.sh chromium
+    GOSSIP_REQUIRE_BROWSER=1 GOSSIP_REQUIRE_PEERS=1 tests faults pytest tests/interop/test_faults.py
+}
+
+engine_part() {
+    build_peers
+    sh tests/interop/peers/clocks.sh
+    program "engine-$1" tests.interop.engine "$1/2"
+}
+
+stage_long_engine_1() { engine_part 1; }
+
+stage_long_engine_2() { engine_part 2; }
+
+stage_long_programs() {
+    build_peers
+    sh tests/interop/peers/clients.sh
+    program programs tests.interop.consul_programs
+}
+
+stage_long_manual() {
+    build_peers
+    sh tests/interop/peers/clients.sh
+    sh tests/interop/peers/consul.sh
+    sh tests/interop/peers/wheelhouse.sh
+    GOSSIP_REQUIRE_PEERS=1 closing manual-slow \
+        pytest tests/interop/manual/slow.py -o faulthandler_timeout=3600
+}
+
+stage_long_history() {
+    build_peers
+    sh tests/interop/peers/clocks.sh
+    program history tests.interop.history
+}
+
+stage_long_detection() {
+    build_peers
+    closing detection python -P tests/interop/detection_times.py --kills 20
+}
+
+stage_long_swarm() {
+    closing swarm-long python -P -m gossip.sim swarm --first "$EPOCHSECONDS" --seeds 10000 --jobs 2
+}
+
+stage_long_soak() {
+    GOSSIP_SOAK_SECONDS=300 closing soak pytest tests/io/test_soak.py -o faulthandler_timeout=600
+}
+
+stage_long_pythons() {
+    local version
+    for version in 3.14.8 3.15.1; do
+        newer $version
+        tests "python-$version" build/newer/bin/pytest --deselect tests/sim
+    done
+}

@@ -62,7 +62,7 @@ def tested_package() -> Path:
 
 
 # An extension built in place has no entry points.
-pytest_plugins = ["pytester", "gossip.sim.plugin", "tests.coroutines"]
+pytest_plugins = ["pytester", "gossip.sim.plugin", "tests.coroutines", "tests.parallel"]
 
 let_children_be_interrupted()
 put_the_checkout_in_its_place()

@@ -29,7 +29,7 @@ def run(
     with asyncio.Runner(loop_factory=loop_factory) as runner:
         runner.run(_limited(item.obj(**arguments)))
     gc.collect()
-    gc.freeze()
+    gc.freeze()  # or each collection would look at all that earlier tests have left
 
 
 async def _limited(test: asyncio.Future[None]) -> None:

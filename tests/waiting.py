@@ -23,7 +23,7 @@ async def until(condition, seconds=SECONDS_MAX, every=0.002):
 async def nothing_happens(*futures, seconds):
     """Asserts that none of the futures is done within that time."""
     done, _ = await asyncio.wait(futures, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
-    assert not done, done
+    assert not done, [each.result() for each in done]
 
 
 async def repeat(action, *, until, every):

@@ -24,6 +24,7 @@ from gossip.catalog.http2 import Server, call_grpc, ping_http2
 from gossip.catalog.probes import call_udp
 from gossip.catalog.processes import open_process
 from gossip.catalog.scripts import OUTPUT_BYTES, run_script
+from tests import waiting
 
 from .nodes import SECONDS_MAX, services, until
 
@@ -161,9 +162,9 @@ async def test_an_alias_is_as_healthy_as_what_it_stands_for() -> None:
         await until(b, "web", [], passing=True)
         assert "full" in b.find("web")[0].checks[-1].output
         await b.deregister("db-1")
-        async with asyncio.timeout(SECONDS_MAX):
-            while "there is no service db-1" not in a.own_checks["service:web"].output:
-                await asyncio.sleep(0)
+        await waiting.until(
+            lambda: "there is no service db-1" in a.own_checks["service:web"].output
+        )
 
 
 def test_the_status_changes_when_enough_looks_agree() -> None:

@@ -14,6 +14,7 @@ import pytest
 import gossip
 from gossip.catalog import HTTP, PID, TCP, TTL, Health, Services, finding, probes
 from gossip.catalog.checks import Running
+from tests import waiting
 
 from ..io.nodes import SLOW_ENOUGH
 from .nodes import SECONDS_MAX, node, services, until
@@ -162,9 +163,7 @@ async def test_a_node_that_is_cut_off_goes_on_with_what_it_knew(monkeypatch) -> 
             await until(a, "web", ["b"], passing=True)
             monkeypatch.setattr(gossip.Node, "isolated", True)
             await b.close()
-            async with asyncio.timeout(SECONDS_MAX):
-                while not a._failures:
-                    await asyncio.sleep(0)
+            await waiting.until(lambda: a._failures)
             await until(a, "web", ["b"], passing=True)
             a._take(a.look(), gossip.IsolationEnded(7.0))  # and nobody is back
             await until(a, "web", [], passing=True)
@@ -256,9 +255,7 @@ async def test_only_so_many_checks_look_at_the_same_time() -> None:
 
     places = asyncio.Semaphore(2)
     checks = [run(name, places) for name in "abcde"]
-    async with asyncio.timeout(SECONDS_MAX):
-        while set(reported) != set("abcde"):
-            await asyncio.sleep(0)
+    await waiting.until(lambda: set(reported) == set("abcde"))
     for check in checks:
         check.stop()
     await asyncio.wait([check.looking for check in checks])

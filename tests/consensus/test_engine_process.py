@@ -15,7 +15,7 @@ import gossip
 import gossip.consensus
 from gossip.consensus import engine
 from gossip.consensus.line import Line, LineEnded
-from tests.waiting import stall
+from tests.waiting import stall, until
 
 PATIENCE = 60.0
 
@@ -132,8 +132,7 @@ def test_a_tag_that_does_not_fit_is_no_secret(tmp_path, monkeypatch, caplog) -> 
             gossip.consensus.Group(node, directory=tmp_path),
             asyncio.timeout(PATIENCE),
         ):
-            while not caplog.records:
-                await asyncio.sleep(0)
+            await until(lambda: caplog.records)
 
     with caplog.at_level(logging.ERROR, "gossip.consensus"):
         asyncio.run(main())

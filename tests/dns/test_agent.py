@@ -62,9 +62,7 @@ async def test_a_node_is_ready_when_it_knows_what_the_pool_knows():
             a.state[f"service/{number}"] = b"x" * 500
         async with node("b", a) as b:
             ready = Readiness(b)
-            async with asyncio.timeout(PATIENCE):
-                while not ready():
-                    await asyncio.sleep(0)
+            await until(ready)
             assert len(b.state.of("a")) == 200
 
 
@@ -78,9 +76,7 @@ async def test_a_node_that_comes_back_without_seeds_hears_its_former_pool_first(
         await b.close()
         async with node("b", snapshot_path=path, bind=place) as b:
             ready = Readiness(b)
-            async with asyncio.timeout(PATIENCE):
-                while not ready():
-                    await asyncio.sleep(0)
+            await until(ready)
             assert len(b.state.of("a")) == 200
 
 

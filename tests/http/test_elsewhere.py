@@ -22,6 +22,7 @@ from gossip.catalog.records import GATEWAY
 from gossip.servers.http.reading import Refusal
 from gossip.servers.http.wan import elsewhere
 from gossip.servers.http.wan.elsewhere import Question, ThroughGateways
+from tests import waiting
 
 from ..catalog.nodes import SECONDS_MAX, node
 from ..io.nodes import SERF, SLOW_ENOUGH
@@ -116,8 +117,7 @@ async def test_names_of_another_datacentre_are_found_by_dns(tmp_path) -> None:
 
     async with datacentres(tmp_path) as (a, c, b), agent("d", a.node, key=KEYS[0], http=None) as d:
         await b.ask("agent/service/register", WEB)
-        while not d.node.state.find(GATEWAY):
-            await asyncio.sleep(0)
+        await waiting.until(lambda: d.node.state.find(GATEWAY))
         for each in a, c, d:
             where = {"where": "127.0.0.1", "port": each.context.servers["dns"].address.port}
             for query in dns.asyncquery.udp, dns.asyncquery.tcp:
@@ -214,8 +214,7 @@ async def test_if_a_gateway_is_silent_the_next_one_is_asked(method) -> None:
     ):
         way = ThroughGateways(a, "dc1")
         until.push_async_callback(way.close)
-        while len(a.state.find(GATEWAY)) < 2:
-            await asyncio.sleep(0)
+        await waiting.until(lambda: len(a.state.find(GATEWAY)) >= 2)
         way._last["dc2"] = "s"
         question = Question(URL("/v1/kv/x?dc=dc2"), method, seconds=SECONDS_MAX)
         asked = asyncio.create_task(way.ask("dc2", question))

@@ -22,7 +22,6 @@ from gossip.mesh import Mesh, caller
 from tests.manual import block
 
 from .nodes import own_loopback, serf_node
-from .processes import need
 
 
 async def run(text, **names):
@@ -153,7 +152,6 @@ await sio.manager.close()
     ids=["channels", "socketio"],
 )
 def test_a_framework_sends_a_message_with_the_settings_of_the_page(package, text, monkeypatch):
-    need(package)
     monkeypatch.setenv("GOSSIP_BIND", own_loopback())
     main = f"async def main():\n{indent(text, '    ')}"
     program = f"import asyncio, {package}\n{main}asyncio.run(main())"

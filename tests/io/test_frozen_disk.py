@@ -14,6 +14,7 @@ import gossip
 from gossip._io import bounds, files
 from gossip._io.drivers import internal
 from gossip._serf.key_queries import format_keyring
+from tests.waiting import until
 
 from .nodes import serf_node
 
@@ -66,8 +67,7 @@ async def test_the_end_does_not_wait_for_the_keyring_file(
     monkeypatch.setattr(internal, "replace_file", disk.stops(internal.replace_file))
     a = await serf_node("a", keyring_file=path).start()
     installing = asyncio.create_task(a.keys.install(TWO))
-    while not disk.frozen.is_set():
-        await asyncio.sleep(0)
+    await until(disk.frozen.is_set)
     await a.close()
     assert f"the keyring file {path} was not written" in caplog.text
     with pytest.raises(gossip.GossipError):

@@ -13,6 +13,7 @@ from gossip._io import bounds
 from gossip._io.reporting.misfits import Reminders, explained
 from gossip._io.reporting.problems import Problems
 from gossip._io.reporting.reporter import Reporter
+from tests.waiting import until
 
 from .nodes import node, serf_node
 
@@ -83,9 +84,7 @@ async def test_a_missed_rotation_is_named_at_both_ends(caplog: pytest.LogCapture
         a.keyring.add(OTHER)
         a.keyring.use(OTHER)
         a.keyring.remove(KEY)
-        async with asyncio.timeout(20):
-            while not (lines_of(caplog, "a") and lines_of(caplog, "b")):
-                await asyncio.sleep(0)
+        await until(lambda: lines_of(caplog, "a") and lines_of(caplog, "b"))
         assert b.stats().dropped["decrypt"] > 0
     for name in ("a", "b"):
         (line,) = lines_of(caplog, name)

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 import gossip
+from tests.waiting import until
 
 from .nodes import QUICK, SECONDS_MAX, SLOW_ENOUGH, next_of, node, serf_node
 
@@ -101,8 +102,8 @@ async def test_a_node_that_joins_hears_of_old_events_only_if_it_wants_to() -> No
         events = d.events(gossip.UserEvent)
         a.send_event("old", b"news")
         await next_of(events, gossip.UserEvent)
-        while a.stats().serf["events_queued"] or d.stats().serf["events_queued"]:
-            await asyncio.sleep(0)  # what is still gossiped would reach anybody
+        # An event that is still gossiped would reach any member.
+        await until(lambda: not any(each.stats().serf["events_queued"] for each in (a, d)))
         async with serf_node("b") as b, serf_node("c") as c:
             heard_b, heard_c = b.events(gossip.UserEvent), c.events(gossip.UserEvent)
             await b.join(str(a.address), timeout=SECONDS_MAX)

@@ -16,6 +16,7 @@ import gossip
 from gossip._io import files
 from gossip._serf import snapshot
 from gossip._serf.snapshot import replay
+from tests.waiting import until
 
 from .nodes import QUICK, SECONDS_MAX, next_of, serf_node
 from .processes import running
@@ -103,8 +104,7 @@ async def test_members_that_lost_each_other_find_each_other_after_both_were_rest
     a = await serf_node("a", snapshot_path=tmp_path / "a", **quick).start()
     b = await serf_node("b", a, snapshot_path=tmp_path / "b", **quick).start()
     here, there = a.events(gossip.MemberFailed), b.events(gossip.MemberFailed)
-    while len(a.members()) < 2:
-        await asyncio.sleep(0)
+    await until(lambda: len(a.members()) >= 2)
     b.keyring.add(other)
     b.keyring.use(other)
     b.keyring.remove(key)  # the cable is cut
@@ -118,8 +118,7 @@ async def test_members_that_lost_each_other_find_each_other_after_both_were_rest
         serf_node("a", snapshot_path=tmp_path / "a", bind=places["a"], **quick) as a,
         serf_node("b", snapshot_path=tmp_path / "b", bind=places["b"], **quick) as b,
     ):
-        while len(a.members()) < 2 or len(b.members()) < 2:
-            await asyncio.sleep(0)
+        await until(lambda: len(a.members()) >= 2 and len(b.members()) >= 2)
 
 
 async def test_a_full_disk_is_reported_and_the_node_goes_on(
@@ -140,15 +139,13 @@ async def test_a_full_disk_is_reported_and_the_node_goes_on(
     monkeypatch.setattr(files, "write_all", write_all)
     async with serf_node("a", snapshot_path=path) as a, serf_node("b", a) as b:
         events = b.events(gossip.UserEvent)
-        while a.stats().serf["snapshot_failures"] < 2:
-            await asyncio.sleep(0)
+        await until(lambda: a.stats().serf["snapshot_failures"] >= 2)
         a.send_event("still here")
         await next_of(events, gossip.UserEvent)
         assert "cannot be written: No space left on device" in caplog.text
         assert not path.with_name("snapshot.compact").exists()
         full = False
-        while not path.exists() or known(path) != {"a", "b"}:
-            await asyncio.sleep(0)
+        await until(lambda: path.exists() and known(path) == {"a", "b"})
 
 
 async def test_a_folder_may_come_later_and_is_asked_for_once(
@@ -158,12 +155,10 @@ async def test_a_folder_may_come_later_and_is_asked_for_once(
     monkeypatch.setattr(snapshot, "FLUSH_SECONDS", 0.05)
     path = tmp_path / "later" / "snapshot"
     async with serf_node("a", snapshot_path=path) as a:
-        while a.stats().serf["snapshot_failures"] < 3:
-            await asyncio.sleep(0)
+        await until(lambda: a.stats().serf["snapshot_failures"] >= 3)
         assert caplog.text.count(f"{path} cannot be written: its folder does not exist") == 1
         path.parent.mkdir()
-        while not path.exists() or known(path) != {"a"}:
-            await asyncio.sleep(0)
+        await until(lambda: path.exists() and known(path) == {"a"})
 
 
 async def test_two_processes_do_not_write_one_snapshot(
@@ -214,8 +209,7 @@ async def test_names_of_a_snapshot_are_escaped_in_the_log(
     path = tmp_path / "snapshot"
     path.write_text("alive: \x9b2Jb 127.0.0.1:1\n", "utf-8")
     async with serf_node("a", snapshot_path=path):
-        while "a member from the snapshot, does not answer" not in caplog.text:
-            await asyncio.sleep(0)
+        await until(lambda: "a member from the snapshot, does not answer" in caplog.text)
     assert r"a: \x9b2Jb, a member" in caplog.text
 
 
@@ -240,8 +234,7 @@ async def test_a_snapshot_is_written_while_the_node_runs(
     quick: dict[str, Any] = {"snapshot_path": path}
     async with serf_node("a", **quick) as a:
         a.send_event("x")
-        while not path.exists() or b"event-clock: 1\n" not in path.read_bytes():
-            await asyncio.sleep(0)
+        await until(lambda: path.exists() and b"event-clock: 1\n" in path.read_bytes())
 
 
 async def test_the_loop_goes_on_while_a_long_snapshot_is_read(

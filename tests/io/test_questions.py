@@ -15,6 +15,7 @@ import pytest
 
 import gossip
 from gossip._io import bounds
+from tests.waiting import until
 
 from .nodes import blocking_node, next_of, node, serf_node
 
@@ -68,9 +69,7 @@ async def test_who_waits_no_longer_is_not_answered() -> None:
         request = asyncio.create_task(b.request("a", b"why?"))
         message = await next_of(events, gossip.MessageReceived)
         request.cancel()
-        async with asyncio.timeout(20):
-            while a.stats().core["streams_open"]:
-                await asyncio.sleep(0)
+        await until(lambda: not a.stats().core["streams_open"])
         with pytest.raises(gossip.StateError, match="has stopped waiting"):
             await message.reply(b"because")
         with pytest.raises(gossip.TimeoutExpired, match="the request to a was not done"):
@@ -156,8 +155,7 @@ async def test_a_member_that_knows_no_names_is_not_asked_with_one() -> None:
         parts = a.events(gossip.MessageReceived, snapshot=False)
         driver = a._started()
         await driver.ask(lambda now: driver.core.change_ability("named_requests", False, now))
-        while b._started().core.can(b"a", "named_requests"):
-            await asyncio.sleep(0)
+        await until(lambda: not b._started().core.can(b"a", "named_requests"))
         with pytest.raises(gossip.RequestError, match="a was not asked, because it knows no"):
             await b.request("a", b"x", name="cache")
         asked = asyncio.create_task(b.request(name="a", payload=b"as before", timeout=20))

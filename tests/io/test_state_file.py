@@ -291,9 +291,9 @@ async def test_a_full_disk_is_waited_for(
         with monkeypatch.context() as patched:
             patched.setattr(Database, "write", full)
             a.state.shared["k"] = b"1"
-            async with asyncio.timeout(SECONDS_MAX):
-                while f"{path} cannot be written: database or disk is full" not in caplog.text:
-                    await asyncio.sleep(0)
+            await until(
+                lambda: f"{path} cannot be written: database or disk is full" in caplog.text
+            )
     async with serf_node("a", state=True, state_path=path) as a:
         assert dict(a.state.shared) == {"k": b"1"}
 

@@ -1,8 +1,4 @@
-"""The examples of topics run with three uvicorn workers and real clients, while workers are killed.
-
-They need what the extra `examples` installs; without it they are skipped. With
-GOSSIP_REQUIRE_EXAMPLES=1 that is a failure.
-"""
+"""The examples of topics run with three uvicorn workers and real clients, while one is killed."""
 
 from __future__ import annotations
 
@@ -24,7 +20,7 @@ import gossip
 from tests.waiting import repeat
 
 from .nodes import own_loopback
-from .processes import need, running
+from .processes import running
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 PATIENCE = 120.0
@@ -131,18 +127,14 @@ async def talk(clients, round_):
 
 
 @pytest.mark.parametrize(
-    ("module", "kind", "packages"),
+    ("module", "kind"),
     [
-        ("examples.topic_chat", WebSocketClient, ()),
-        ("examples.channels_chat", WebSocketClient, ("channels",)),
-        ("examples.socketio_chat", SocketIoClient, ("socketio",)),
+        ("examples.topic_chat", WebSocketClient),
+        ("examples.channels_chat", WebSocketClient),
+        ("examples.socketio_chat", SocketIoClient),
     ],
 )
-def test_clients_of_three_workers_hear_each_other_while_one_is_replaced(
-    module, kind, packages, tmp_path
-):
-    need("websockets", *packages)
-
+def test_clients_of_three_workers_hear_each_other_while_one_is_replaced(module, kind, tmp_path):
     async def chat(url):
         async with asyncio.timeout(PATIENCE), aiohttp.ClientSession() as session:
             clients = {}

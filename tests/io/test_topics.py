@@ -207,6 +207,8 @@ async def test_a_member_that_was_not_told_who_has_topics_is_told(monkeypatch):
                     claim |= {"Vsn": bytes(node.member(node.name).versions)} | more
                     gossiper.sendto(encode_message("alive", claim), tuple(to.address))
             await asyncio.wait_for(gap.wait(), SECONDS_MAX)
+        for node in new, elder:
+            await node.close()  # without gossip, a leave would wait for its timeouts
 
 
 async def test_the_first_message_after_a_later_join_arrives():

@@ -13,6 +13,7 @@ from typing import Any, cast
 
 import gossip
 from gossip._io.drivers.streams import Streams, keep_alive
+from tests import waiting
 
 from .nodes import SECONDS_MAX, node
 from .processes import running
@@ -63,9 +64,7 @@ async def test_two_nodes_watch_each_other_and_part_without_a_probe() -> None:
                 with socket.socket(fileno=os.dup(connection.descriptor())) as sock:
                     assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
                     assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 120
-        async with asyncio.timeout(SECONDS_MAX):
-            while a.stats().core["members_watched"]:
-                await asyncio.sleep(0)
+        await waiting.until(lambda: not a.stats().core["members_watched"])
         assert a.stats().core["watches_ended"] == 0
 
 
@@ -89,9 +88,7 @@ async def test_the_end_of_a_process_is_noticed_though_its_child_lives() -> None:
             await until(a, lambda core: core["members_watched"] == 1)
             port = next(member for member in a.members() if member.name == "b").address
             child.send_signal(signal.SIGKILL)
-            async with asyncio.timeout(SECONDS_MAX):
-                while not a.stats().core["watches_ended"]:
-                    await asyncio.sleep(0)
+            await waiting.until(lambda: a.stats().core["watches_ended"])
             child.wait()  # its connections may end before its other sockets do
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as successor:
                 successor.bind((port.host, port.port))  # nobody has it any more

@@ -187,8 +187,11 @@ async def test_denials_and_calls_outlive_an_agent_that_has_lost_its_rules(caplog
             assert "deny * to db" in refusal(db, "evil")
             assert await said(web.upstreams["db"]) == b"hi"
             assert await exchanged(streams) == b"x"
-            while not (await a.ask("health/connect/db?passing")).json:  # it registers again
-                await asyncio.sleep(0)
+
+            async def registered_again():
+                return (await a.ask("health/connect/db?passing")).json
+
+            await until(registered_again, every=0.02)
             await rule(a, "allow", "*")
             await until(lambda: not refusal(db, "evil"))
 
@@ -222,8 +225,12 @@ async def test_no_call_fails_while_the_key_is_replaced(monkeypatch) -> None:
         await a.node.keys.install(new)
         await a.node.keys.use(new)
         await a.node.keys.remove(old)
-        while root in db.party.identity._roots + web.party.identity._roots:
+
+        async def old_root_is_gone():
             assert await said(web.upstreams["db"]) == b"hi"
+            return root not in db.party.identity._roots + web.party.identity._roots
+
+        await until(old_root_is_gone, every=0.01)
         assert await said(web.upstreams["db"]) == b"hi"
         assert await exchanged(streams) == b"x"
 

@@ -158,7 +158,7 @@ class Message:
 def plain(value: Any) -> Any:
     """A value of the vectors' notation with its `$hex` strings as bytes."""
     if isinstance(value, dict):
-        if value.keys() == {"$hex"}:
+        if len(value) == 1 and "$hex" in value:
             return bytes.fromhex(value["$hex"])
         return {key: plain(item) for key, item in value.items()}
     if isinstance(value, list):
@@ -166,14 +166,16 @@ def plain(value: Any) -> Any:
     return value
 
 
-def _leaves(decoded: dict[str, Any]) -> list[Message]:
+def _leaves(decoded: dict[str, Any], only: str | None) -> list[Message]:
     if "error" in decoded:
         raise AssertionError(f"the core sent what it cannot read itself: {decoded}")
     if "inner" in decoded:
-        return _leaves(decoded["inner"])
+        return _leaves(decoded["inner"], only)
     if "parts" in decoded:
-        return [leaf for part in decoded["parts"] or () for leaf in _leaves(part)]
-    payload = plain(decoded.get("payload", {"$hex": ""}))
+        return [leaf for part in decoded["parts"] or () for leaf in _leaves(part, only)]
+    if only not in (None, decoded["type_name"]):
+        return []
+    payload = plain(decoded["payload"]) if "payload" in decoded else b""
     return [Message(decoded["type_name"], plain(decoded.get("body", {})), payload)]
 
 
@@ -182,10 +184,12 @@ def envelope(keys: tuple[bytes, ...], label: bytes) -> Envelope:
     return Envelope(keys=keys, label=label)
 
 
-def read(packet: bytes, keys: Sequence[bytes] = (), label: bytes = b"") -> list[Message]:
-    """Every message of a packet the core sent, envelopes opened, in wire order."""
+def read(
+    packet: bytes, keys: Sequence[bytes] = (), label: bytes = b"", only: str | None = None
+) -> list[Message]:
+    """Every message of a packet the core sent, or `only` one kind; envelopes opened, in order."""
     decoded = envelope(tuple(keys), label).decode(packet)
-    return _leaves(decoded if "error" in decoded else decoded["message"])
+    return _leaves(decoded if "error" in decoded else decoded["message"], only)
 
 
 def read_stream(

@@ -9,7 +9,7 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
+from functools import cache
 
 LINE_CHARACTERS_MAX = 100
 
@@ -196,9 +196,9 @@ STRANGERS = re.compile(
 )
 
 
-@lru_cache(maxsize=1)
+@cache
 def nodes(text: str) -> list[ast.AST]:
-    """The syntax of a file; several rules ask for the same one in turn."""
+    """The syntax of a file; several rules ask for it."""
     return list(ast.walk(ast.parse(text)))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import re
 import tomllib
@@ -9,6 +10,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 from pathlib import Path
+
+import pytest
 
 from . import cython_rules, rules
 
@@ -42,6 +45,15 @@ CORE = {
     if path.startswith("gossip/core/")
 }
 ORDER = cython_rules.includes(FILES["gossip/_core.pyx"])
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _free_the_syntax() -> Iterator[None]:
+    """The syntax trees are large, and have no cycles that the collector would have to find."""
+    gc.disable()
+    yield
+    rules.nodes.cache_clear()
+    gc.enable()
 
 
 def assert_none(faults: Iterable[str]) -> None:
@@ -137,9 +149,9 @@ def test_what_tests_import_from_each_other_is_there() -> None:
 
 def run_by_ci() -> set[str]:
     """Modules the gate runs as programs, by itself or in the script that builds the benchmarks."""
-    scripts = FILES["ci/run"] + FILES["bench/peers/build.sh"]
+    scripts = FILES["ci/run"] + FILES["ci/by_hand.sh"] + FILES["bench/peers/build.sh"]
     paths = re.findall(r"([\w/]+\.py)\b", scripts)
-    modules = re.findall(r"-m ([\w.]+)", scripts)
+    modules = re.findall(r"(?:-m|program \S+) ([\w.]+)", scripts)
     return {rules.module_of(path) for path in paths} | set(modules)
 
 

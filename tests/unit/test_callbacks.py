@@ -23,6 +23,8 @@ from gossip._udp import UNDONE, Endpoint
 from tests.sim import wire
 from tests.sim.settings import EPOCH, lan
 
+pytestmark = pytest.mark.timed
+
 MEMBERS = int(os.environ.get("GOSSIP_MEMBERS", "30000"))
 PIECE = 65536
 KEY = bytes(range(32))
@@ -174,10 +176,9 @@ def test_growing_member_by_member_and_probing_them_all() -> None:
         while deadline is not None and len(probed) < MEMBERS:
             entries.call(swim.tick, deadline[0])
             for data, ip, port in swim.transmits():
-                for message in wire.read(data):
-                    if message.kind == "ping":
-                        probed.add(ip)
-                        swim.receive([(wire.ack(message["SeqNo"]), ip, port)], deadline[0])
+                for message in wire.read(data, only="ping"):
+                    probed.add(ip)
+                    swim.receive([(wire.ack(message["SeqNo"]), ip, port)], deadline[0])
             deadline = swim.next_deadline()
         return [entries]
 

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Iterator
 from itertools import count
+
+import pytest
 
 from gossip._core import encode_message
 from tests.sim import wire
@@ -18,6 +21,13 @@ SEALED = b"\x0a" + (20 * MIB).to_bytes(4, "big")
 """The head of a request that shows who sent it when all of it has come."""
 
 BUSY = "the streams of others hold too many bytes; try again"
+
+
+@pytest.fixture(autouse=True)
+def _free_the_streams() -> Iterator[None]:
+    """A test leaves up to 128 MiB in a reference cycle."""
+    yield
+    gc.collect()
 
 
 class Line:
@@ -90,6 +100,7 @@ def junk(dialled: Dialled, addresses: int, each: int) -> list[Line]:
     lines = [dialled.connected(10 + n) for n in range(addresses) for _ in range(each)]
     for line in lines:
         line.send_junk(15 * MIB)
+        dialled.work()  # as a driver does: the core frees the bytes of a failed stream in slices
     return lines
 
 
@@ -144,6 +155,7 @@ def test_a_large_push_pull_is_served_after_streams_that_broke() -> None:
             line.send(bytes(15 * MIB))
             dialled.swim.stream_failed(line.stream, "connection reset", dialled.solo.now)
             dialled.take()
+            dialled.work()
         assert all(line.closed for line in lines)
     honest = dialled.connected(200)
     honest.send(wire.push_pull([], join=True, user_state=bytes(15 * MIB)))

@@ -15,6 +15,7 @@ from tests.interop.lab.cable import Cable, Side
 from tests.interop.lab.child import Event
 from tests.interop.lab.node import Flavour, Node
 from tests.interop.lab.timings import FAST, SCHEDULING, Timings
+from tests.waiting import nothing_happens
 
 PORT = 7946
 
@@ -181,14 +182,12 @@ class Pool:
 
         forever = 2 * max(0.0, until - time.monotonic()) + SCHEDULING
         watches = [asyncio.ensure_future(watch(node)) for node in self.nodes]
-        done, rest = await asyncio.wait(
-            watches, timeout=until - time.monotonic(), return_when=asyncio.FIRST_EXCEPTION
-        )
-        for wait in rest:
-            wait.cancel()
-        await asyncio.gather(*rest, return_exceptions=True)
-        for watched in done:
-            watched.result()
+        try:
+            await nothing_happens(*watches, seconds=until - time.monotonic())
+        finally:
+            for wait in watches:
+                wait.cancel()
+            await asyncio.gather(*watches, return_exceptions=True)
 
     def others(self, *absent: Node) -> list[Node]:
         return [node for node in self.nodes if node not in absent]

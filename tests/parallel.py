@@ -1,0 +1,52 @@
+"""Runs whole folders of tests in several processes, and single files or tests in one.
+
+`-n 0` turns the processes off, and `-n 4` on.
+"""
+
+import os
+from itertools import groupby
+from pathlib import Path
+
+import pytest
+
+TESTS = Path(__file__).parent
+WORKERS_PER_CORE = 2  # many tests wait for sockets and child processes
+WORKERS_MAX = 8  # each worker collects all tests
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_cmdline_main(config):
+    options = config.option
+    undecided = getattr(options, "numprocesses", 0) is None and not hasattr(config, "workerinput")
+    if undecided and not options.usepdb and all(map(_is_parallel_folder, config.args)):
+        options.numprocesses = min(WORKERS_PER_CORE * (os.cpu_count() or 1), WORKERS_MAX)
+    if getattr(options, "numprocesses", 0) and options.dist == "no":
+        # A file stays in one worker, so a fixture of a module is made once.
+        options.dist, options.loadscopereorder = "loadfile", False
+    return (yield)
+
+
+def _is_parallel_folder(argument):
+    """The tests with real peers run side by side in one event loop instead."""
+    path = Path(argument).resolve()
+    return path.is_dir() and TESTS in path.parents and not path.is_relative_to(TESTS / "interop")
+
+
+def pytest_collection_modifyitems(config, items):
+    """Puts files that mostly wait between files that compute, so that the cores stay busy.
+
+    The quick tests of `unit` come last, so that all workers end at about the same time.
+    """
+    if not hasattr(config, "workerinput"):
+        return
+    files = [list(tests) for _, tests in groupby(items, lambda item: item.path)]
+    folders = {name: [] for name in ("io", "others", "unit")}
+    for tests in files:
+        folders.get(tests[0].path.parent.name, folders["others"]).append(tests)
+    spans = {"io": (0.0, 0.8), "others": (0.0, 0.9), "unit": (0.3, 1.0)}
+    placed = [
+        (start + (end - start) * number / len(folders[name]), tests)
+        for name, (start, end) in spans.items()
+        for number, tests in enumerate(folders[name])
+    ]
+    items[:] = [item for _, tests in sorted(placed, key=lambda each: each[0]) for item in tests]

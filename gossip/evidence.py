@@ -52,7 +52,8 @@ class Problem(Plain):
 
     Attributes:
         at: when it was noticed last, in Unix seconds.
-        code: `key`, `label`, `kind`, `name`, `advertise`, `mtu`, `buffer` or `late`.
+        code: `key`, `label`, `kind`, `name`, `advertise`, `mtu`, `buffer`, `late`, `topics` (this
+            node cannot open its connections for topics) or `task` (a background task failed).
         where: the other node or address; empty if it is about this node alone.
         text: what is wrong, in words.
         times: how often it was noticed.

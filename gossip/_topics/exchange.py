@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
@@ -40,14 +40,17 @@ class Exchange:
     Attributes:
         links: the accepted connections, by the name of the member.
         counts: what `stats` shows.
+        ordered: whether the messages of this node keep their order across topics, too.
     """
 
     def __init__(self, driver: Driver, counts: dict[str, int]) -> None:
         self.driver = driver
         self.links: dict[str, Link] = {}
         self.counts = counts
+        self.ordered = False
         counts.update(dict.fromkeys(COUNTERS, 0))
         self._thread = threading.get_ident()
+        self._started_at = driver.loop.time()
         self._here: dict[bytes, tuple[Reader, ...]] = {}
         self._there: dict[bytes, dict[Link, None]] = {}
         self._confirming: dict[bytes, _Confirmation] = {}
@@ -61,8 +64,12 @@ class Exchange:
         if driver.closed or self._thread != threading.get_ident():
             driver.check_open()
             driver.loop.call_soon_threadsafe(self._send, topic, data)
-            return len(self._there.get(topic, ())) + (topic in self._here)
+            return len(self.listeners(topic)) + (topic in self._here)
         return self._send(topic, data)
+
+    def listeners(self, topic: bytes) -> Collection[Link]:
+        """The links of the other members that listen."""
+        return self._there.get(topic, ())
 
     def _send(self, topic: bytes, data: bytes) -> int:
         self.counts["topic_messages_published"] += 1
@@ -72,7 +79,7 @@ class Exchange:
             small = len(data) <= bounds.PIECE_BYTES
             message = frame(frames.MESSAGE, topic, data) if small else memoryview(data)
             for link in links:
-                if not link.offer(topic, message):
+                if not link.offer(topic, message, self.ordered):
                     self.counts["topic_dropped_for_member"] += 1
         if topic not in self._here:
             return len(links)
@@ -100,14 +107,17 @@ class Exchange:
 
     # Listening.
 
-    async def listen(self, topic: bytes, reader: Reader) -> None:
-        """Returns when the members know of it. Call `stop` even if this raises."""
+    def listen(self, topic: bytes, reader: Reader) -> None:
+        """Await `confirmed` next. Raises NoRoomError."""
         readers = self._here.get(topic, ())
         if not readers and len(self._here) >= bounds.TOPICS_MAX:
             raise NoRoomError(f"this node listens to {bounds.TOPICS_MAX} topics already")
         self._here[topic] = (*readers, reader)
         if not readers:
             self._announce(topic)
+
+    async def confirmed(self, topic: bytes) -> None:
+        """Returns when the members know that this node listens."""
         if topic in self._confirming:
             await self._confirming[topic].over.wait()
 
@@ -125,9 +135,9 @@ class Exchange:
             link.ask(partial(self._confirmed, topic, confirmation, link))
 
     def _confirmed(
-        self, topic: bytes, confirmation: _Confirmation, link: Link, published: bool
+        self, topic: bytes, confirmation: _Confirmation, link: Link, missed: bool
     ) -> None:
-        if not confirmation.drop(link) and published:
+        if not confirmation.drop(link) and missed:
             self.gap(topic)  # the listener went on before this member knew of it
 
     def stop(self, topic: bytes, reader: Reader) -> None:
@@ -163,10 +173,15 @@ class Exchange:
             link.topics.remove(topic)
             self._forget(topic, link)
         elif kind == frames.ASK:
-            published = self.counts["topic_messages_published"] > 0
-            link.send(frame(frames.ANSWER, b"", bytes([published])))
+            link.send(frame(frames.ANSWER, b"", bytes([self._has_history()])))
         elif kind == frames.GAP:
             self.gap(topic)
+
+    def _has_history(self) -> bool:
+        """Whether a listener that this node learns of only now may have missed messages: those of
+        this node, or those of members beside it that have ended since."""
+        age = self.driver.loop.time() - self._started_at
+        return self.counts["topic_messages_published"] > 0 or age > bounds.CONFIRM_SECONDS
 
     def _forget(self, topic: bytes, link: Link) -> None:
         del self._there[topic][link]
@@ -191,6 +206,11 @@ class Exchange:
         for topic in link.topics:
             self._forget(topic, link)
         self.give_up_on(link)
+        # A member that is cut off may never learn that this one was there, and has published.
+        for other in self.links.values():
+            if other.late:
+                for topic in other.topics:
+                    other.send(frame(frames.GAP, topic))
 
     def give_up_on(self, link: Link) -> None:
         """Listeners do not wait for this member until it answers again."""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from gossip._io import forks
 from gossip._io.drivers.streams import keep_alive
+from gossip._io.listener import USED_UP
 from gossip._tls.transport import Tls
 from gossip._topics import bounds
 from gossip._topics.frames import MARK
@@ -20,6 +21,10 @@ if TYPE_CHECKING:
     from gossip._tls.trust import Trust
 
 PURPOSE: Final = "topics"
+
+
+class LocalError(Exception):
+    """This node cannot open a connection, whatever the other side does."""
 
 
 class _Line(NamedTuple):
@@ -44,11 +49,24 @@ class Lines:
             self._trusts[server] = Trust(self._keyring, PURPOSE, server=server)
         return self._trusts[server]
 
+    def _tls(self, *, server: bool) -> Tls | None:
+        if not self._keyring.keys:
+            return None
+        try:
+            return Tls(self._trust(server=server), None if server else PURPOSE)
+        except OSError as error:
+            raise LocalError(f"it cannot load its key for TLS: {error}") from None
+
     async def call(self, link: Link, address: Address) -> None:
-        """Connects a link. Raises OSError."""
-        tls = Tls(self._trust(server=False), PURPOSE) if self._keyring.keys else None
+        """Connects a link. Raises OSError and LocalError."""
+        tls = self._tls(server=False)
         loop = asyncio.get_running_loop()
-        transport, _ = await loop.create_connection(lambda: tls or link, *address)
+        try:
+            transport, _ = await loop.create_connection(lambda: tls or link, *address)
+        except OSError as error:
+            if error.errno in USED_UP:
+                raise LocalError(f"it cannot open a socket: {error}") from None
+            raise
         self._keep(link, _Line(transport, tls))
         if transport.is_closing():
             raise ConnectionResetError("the other side closed the connection")
@@ -56,8 +74,8 @@ class Lines:
         await self.secure(link)
 
     def take(self, link: Link, transport: asyncio.Transport, received: bytes) -> None:
-        """Gives a link the connection of a caller. Await `secure` next."""
-        tls = Tls(self._trust(server=True), None) if self._keyring.keys else None
+        """Gives a link the connection of a caller. Await `secure` next. Raises LocalError."""
+        tls = self._tls(server=True)
         protocol = tls or link
         self._keep(link, _Line(transport, tls))
         transport.set_protocol(protocol)

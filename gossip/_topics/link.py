@@ -29,11 +29,11 @@ class Link(asyncio.Protocol):
     Attributes:
         hello: what the other side said first.
         topics: those that the member listens to.
-        questions: each gets one answer of the member, in turn: whether it has ever published.
+        questions: each gets one answer of the member, in turn: whether messages may be missed.
         ready: each side knows what the other listens to.
         late: the member did not answer in time, so listeners do not wait for it.
         slow: the member did not read in time, so `drain` does not wait for it.
-        unfinished: the member has sent messages, and has not said that it sent the last one.
+        unfinished: the member has not said that it sent its last message.
         fault: why this side refused the connection.
     """
 
@@ -49,7 +49,8 @@ class Link(asyncio.Protocol):
         self.owner: Owner | None = None
         self.topics: set[bytes] = set()
         self.questions: deque[Callable[[bool], None]] = deque()
-        self.ready = self.late = self.slow = self.unfinished = False
+        self.ready = self.late = self.slow = False
+        self.unfinished = True
         self.fault = ""
         self.closed = asyncio.Event()
         self._room = asyncio.Event()
@@ -97,7 +98,6 @@ class Link(asyncio.Protocol):
                 break
             at, body = begin + size, begin + named
             if kind == MESSAGE and self.owner is not None:
-                self.unfinished = True
                 self.owner.deliver(data[begin:body], data[body:at], self.hello.sender)
             else:
                 self._handle(kind, data[begin:body], data[body:at])
@@ -110,7 +110,6 @@ class Link(asyncio.Protocol):
             self.hello, greeted, self._greeted = Hello.decode(data), self._greeted, None
             greeted(self, self.hello)
         elif kind in (frames.PIECE, frames.LAST_PIECE):
-            self.unfinished = True
             self._pieces += data
             if len(self._pieces) > bounds.MESSAGE_BYTES:
                 raise ValueError("it sent a message that is too large")
@@ -142,11 +141,11 @@ class Link(asyncio.Protocol):
         self.questions.append(answered)
         self.send(frame(frames.ASK))
 
-    def offer(self, topic: bytes, message: bytes | memoryview) -> bool:
+    def offer(self, topic: bytes, message: bytes | memoryview, ordered: bool = False) -> bool:
         """Sends a message, unless too much waits. See `Outbox.offer`."""
         if not self._flush_due:
             self._flush_soon()
-        return self._outbox.offer(topic, message)
+        return self._outbox.offer(topic, message, ordered)
 
     def _flush_soon(self) -> None:
         """What is published in one turn of the loop leaves with one system call."""

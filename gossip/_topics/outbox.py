@@ -31,9 +31,10 @@ class Outbox:
         self._fast.append(data)
         self.size += len(data)
 
-    def offer(self, topic: bytes, message: bytes | memoryview) -> bool:
+    def offer(self, topic: bytes, message: bytes | memoryview, ordered: bool = False) -> bool:
         """Adds a small message as its frame, or a large one as a view of its data.
 
+        An `ordered` message does not pass the large messages of other topics either.
         Returns False if there is no room. The member is then told of the gap.
         """
         size = len(message)
@@ -44,12 +45,12 @@ class Outbox:
         self._largest = largest
         if self._missed:
             self._tell_gaps()
-        self._queue(topic, message)
+        self._queue(topic, message, ordered and bool(self._slow))
         return True
 
-    def _queue(self, topic: bytes, message: bytes | memoryview) -> None:
+    def _queue(self, topic: bytes, message: bytes | memoryview, slow: bool = False) -> None:
         self.size += len(message)
-        if isinstance(message, bytes) and topic not in self._slow_topics:
+        if isinstance(message, bytes) and not slow and topic not in self._slow_topics:
             self._fast.append(message)
         else:
             self._slow.append((topic, message, self._taken + len(self._fast)))

@@ -19,13 +19,15 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from gossip._topics import bounds
 from gossip._topics.exchange import Exchange
 from gossip._topics.frames import MARK, Hello
-from gossip._topics.lines import Lines
+from gossip._topics.gaps import Gaps
+from gossip._topics.lines import Lines, LocalError
 from gossip._topics.link import Link
 from gossip.events import (
     Event,
     MemberAnswers,
     MemberFailed,
     MemberJoined,
+    MemberLeft,
     MemberSilent,
     MemberUpdated,
 )
@@ -59,13 +61,14 @@ class Peers:
         self._pausing: dict[str, asyncio.Event] = {}
         self._callers: dict[Link, bool] = {}  # not accepted yet; True once they have greeted
         self._begun: dict[Link, _View] = {}
-        self._broken: set[str] = set()  # their last messages may be lost, and nobody was told yet
+        self._gaps = Gaps(self.exchange.gap_everywhere, driver.loop.time)
         self._refused: set[str] = set()  # one side had no room
         self._unlinked: dict[str, bool] = {}  # at the last look; True once they were told
         self._told_limit = False
+        self._own_error_due = 0.0  # when the log may repeat an error of this node
         self._changed = asyncio.Event()
         self._events = driver.hub.subscribe(
-            (MemberJoined, MemberUpdated, MemberFailed, MemberSilent, MemberAnswers)
+            (MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberSilent, MemberAnswers)
         )
         self._start(self._follow())
         self._start(self._look_often())
@@ -126,6 +129,10 @@ class Peers:
         member = driver.layer.member(name)
         return None if member is None or member.status in (Status.FAILED, Status.LEFT) else member
 
+    def _status_of(self, name: str) -> Status | None:
+        member = self._driver.layer.member(name)
+        return None if member is None else member.status
+
     def _run_of(self, name: str) -> int:
         return self._driver.core.run_of(encode_name(name))
 
@@ -142,11 +149,25 @@ class Peers:
                 link.ask(lambda _: None)  # its answer shows that it is back
             case MemberJoined(member) | MemberUpdated(member) | MemberAnswers(member):
                 self._drop_if_gone(member.name)
+                self._expect(member.name)
                 if member.name in self._pausing and member.name not in self._refused:
                     self._pausing.pop(member.name).set()  # a new process need not wait
                 self._keep_calling(member.name)
                 self._accept_callers()
+        if isinstance(event, MemberFailed | MemberLeft):
+            self._drop_if_gone(event.member.name)
+            if isinstance(event, MemberFailed) and event.cause == "crashed":
+                self._gaps.crashed(event.member.name)
+            self._gaps.check(self._status_of)
         self._changed.set()
+
+    def _expect(self, name: str) -> None:
+        """Also for a member that has gone again by the time this node hears that it came."""
+        driver = self._driver
+        if name == driver.name or name in self._links:
+            return
+        if driver.core.can(encode_name(name), "topics"):
+            self._gaps.expect(name, self._run_of(name))
 
     async def _look_often(self) -> None:
         """No event tells of new abilities or keys, so this looks for them."""
@@ -157,12 +178,13 @@ class Peers:
                 self._drop_if_gone(name)
             for member in self._driver.layer.members():
                 self._keep_calling(member.name)
+                if member.status not in (Status.FAILED, Status.LEFT):
+                    self._expect(member.name)
             self._accept_callers()
             self._refused = set(filter(self._peer, self._refused))
             self._introduce()
-            if gone := {name for name in self._broken if self._peer(name) is None}:
-                self._broken -= gone
-                self.exchange.gap_everywhere()
+            self._gaps.check(self._status_of)
+            self._gaps.forget(self._status_of)
             await asyncio.sleep(bounds.LOOK_SECONDS)
 
     def _introduce(self) -> None:
@@ -209,10 +231,14 @@ class Peers:
         warn_at = loop.time() + bounds.UNREACHED_SECONDS
         while (member := self._peer(name)) is not None:
             begun = loop.time()
-            link = await self._call(member)
-            if link.ready and loop.time() - begun > bounds.LOOK_SECONDS:
+            try:
+                linked, own_error = (await self._call(member)).ready, False
+            except LocalError as error:
+                linked, own_error = False, True
+                self._report_own(error)
+            if linked and loop.time() - begun > bounds.LOOK_SECONDS:
                 pause = FIRST_PAUSE
-            if link.ready or name in self._refused:
+            if linked or own_error or name in self._refused:
                 warn_at = loop.time() + bounds.UNREACHED_SECONDS
             elif loop.time() > warn_at:
                 warn_at = math.inf
@@ -257,7 +283,13 @@ class Peers:
         link = Link(self._called, self._ended)
         self._callers[link] = False
         caller = str((transport.get_extra_info("peername") or "?")[0])
-        self._lines.take(link, transport, received)
+        try:
+            self._lines.take(link, transport, received)
+        except LocalError as error:
+            del self._callers[link]
+            transport.abort()
+            self._report_own(error)
+            return
         self._start(self._keep(link, caller, partial(self._lines.secure, link)))
 
     def _called(self, link: Link, hello: Hello) -> None:
@@ -333,21 +365,27 @@ class Peers:
             text = "no topics with %s: %s has reached the limit of %d connections for topics"
             self._warn(text, link.hello.sender, full, bounds.CONNECTIONS_MAX)
 
-    def _ready(self, link: Link, published: bool) -> None:
-        """The member knows the listeners here. Only now can they make up for a gap for good."""
+    def _ready(self, link: Link, missed: bool) -> None:
         link.ready = True
-        if published or link.hello.sender in self._broken:
-            self._broken.discard(link.hello.sender)
-            self.exchange.gap_everywhere()
+        self._gaps.link_ready(link.hello.sender, link.hello.run, missed=missed)
         self._changed.set()
 
     def _ended(self, link: Link) -> None:
         self._callers.pop(link, None)
         if link.owner is not None:
             del self._begun[link]
+            # A late member may have published before it knew of a new listener here.
+            complete = link.ready and not link.unfinished and not link.late
+            self._gaps.link_ended(link.hello.sender, link.hello.run, complete=complete)
             self.exchange.remove(link)
-            if link.unfinished:
-                self._broken.add(link.hello.sender)
+
+    def _report_own(self, error: LocalError) -> None:
+        driver, now = self._driver, time.monotonic()
+        text = f"this node cannot connect to others for topics: {error}"
+        driver.problems.note("topics", "", text)
+        if now >= self._own_error_due:
+            self._own_error_due = now + bounds.UNREACHED_SECONDS
+            driver.reporter.write(logging.ERROR, "topics", now, "%s", text)
 
     def _warn(self, text: str, *arguments: object) -> None:
         self._driver.reporter.write(logging.WARNING, "topics", time.monotonic(), text, *arguments)

@@ -61,7 +61,7 @@ class Topic:
         if on_gap is not None and not callable(on_gap):
             raise WrongTypeError(f"on_gap must be a function, not {type(on_gap).__name__}")
         self.name = name
-        self._key = _encoded(name)
+        self._key = encode_topic(name)
         self._exchange = exchange
         self._on_gap = on_gap
         self._messages: deque[TopicMessage] = deque()
@@ -109,7 +109,8 @@ class Topic:
             raise StateError(f"this object listens to {self.name!r} already: call topic() again")
         self._listening = self._listened = True
         try:
-            await exchange.listen(self._key, self)
+            exchange.listen(self._key, self)
+            await exchange.confirmed(self._key)
         except BaseException:
             self._end()
             raise
@@ -177,7 +178,7 @@ class Topic:
             return
         self._gap_due = True
         if self._telling is None:
-            self._telling = self._exchange().driver.loop.create_task(self._tell_gaps())
+            self._telling = self._exchange().driver.tasks.start(self._tell_gaps())
 
     async def _tell_gaps(self) -> None:
         """Calls `on_gap` one at a time. All gaps during a call lead to one further call."""
@@ -209,7 +210,7 @@ class Topic:
 _new = tuple.__new__  # twice as fast as the constructor of a named tuple
 
 
-def _encoded(name: str) -> bytes:
+def encode_topic(name: str) -> bytes:
     if not isinstance(name, str):
         raise WrongTypeError(f"the name of a topic must be a string, not {type(name).__name__}")
     key = name.encode(errors="surrogatepass")

@@ -168,6 +168,8 @@ def noticed(found: Checkup) -> Iterator[Finding]:
             text = f"the HTTP certificate, {problem.where}, {problem.text}"
             level = "FAIL" if problem.text.startswith("ended") else "WARN"
             yield Finding("cert", f"{text}: renew its file, then gossip reload", level=level)
+        elif problem.code in ("topics", "task"):
+            yield Finding(problem.code, problem.text)
         elif problem.code == "buffer":
             line = "sysctl -w net.core.rmem_max=4194304   # and start the agent again"
             yield Finding("buffer", problem.text, found.name, line, "WARN")

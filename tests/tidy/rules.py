@@ -55,6 +55,7 @@ HELPERS = frozenset(
         "_patience",
         "_plain",
         "_settings",
+        "_tasks",
         "_text",
         "_tls",
         "_version",
@@ -78,6 +79,8 @@ SHOWN = frozenset(
             ("gossip/cli/seeds.py", f"gossip._io.resolve.{name}")
             for name in ("SeedError", "parse_seed", "resolve")
         ),
+        ("gossip/contrib/channels.py", "gossip._topics.bounds.MESSAGE_BYTES"),
+        ("gossip/contrib/_channel_router.py", "gossip._topics.ordered.OrderedTopics"),
         ("gossip/desk/pings.py", "gossip._core.Envelope"),
         ("gossip/desk/pings.py", "gossip._core.encode_message"),
         *(
@@ -176,7 +179,7 @@ ROOM_OF = {
     "_tls": "tls",
     "_topics": "topics",
     "_virtual": "virtual",
-    **dict.fromkeys(("_io", "_patience"), "io"),
+    **dict.fromkeys(("_io", "_patience", "_tasks"), "io"),
     **dict.fromkeys(("_api", "memberlist", "node", "blocking", "ring", "_unbuilt"), "facade"),
     **{guest: guest for guest in GUESTS},
     "__main__": "cli",

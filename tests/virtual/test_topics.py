@@ -144,6 +144,7 @@ async def test_what_a_partition_hides_arrives_later_or_is_told_as_a_gap(world, s
     (a, b), (_, log) = await pool(world, "a", "b")
     world.partition([a], [b])
     await asyncio.sleep(seconds)
+    log.gaps = 0  # only a call after the message counts
     a.node.topic("news").publish(b"during")
     world.heal()
     await world.until(lambda: log.heard or log.gaps, within=120)
@@ -169,15 +170,15 @@ async def test_a_member_that_restarts_is_heard_again(world, how, victim):
 
 
 @gossip.sim.test
-async def test_only_the_crash_of_a_member_that_has_sent_something_is_a_gap(world):
-    (_, quiet, leaving, talking), (log, *_) = await pool(world, "a", "b", "c", "d")
+async def test_a_crash_is_a_gap_and_an_orderly_end_is_not(world):
+    (_, leaving, crashing), (log, *_) = await pool(world, "a", "b", "c")
     leaving.node.topic("news").publish(b"bye")
     await world.stop(leaving)
-    world.kill(quiet)
-    talking.node.topic("news").publish(b"hello")
-    await asyncio.sleep(30)
-    assert (log.heard, log.gaps) == ([b"bye", b"hello"], 0)
-    world.crash(talking)
+    await world.restart(leaving)
+    await asyncio.sleep(40)
+    assert (log.heard, log.gaps) == ([b"bye"], 0)
+    crashing.node.topic("news").publish(b"its first message, and never sent")
+    world.crash(crashing)
     await world.until(lambda: log.gaps, within=30)
 
 

@@ -37,6 +37,7 @@ from gossip._io.handles.subscriptions import Hub
 from gossip._io.reporting.misfits import Reminders
 from gossip._io.reporting.problems import Problems
 from gossip._io.reporting.reporter import Reporter, listed
+from gossip._tasks import Tasks
 from gossip._text import printable
 from gossip._translate import CoreEvent, event_of, packed
 from gossip._udp import BLOCKED, UNDONE, WAITING, Endpoint
@@ -100,6 +101,7 @@ class Driver:
         hub.snapshot = self.snapshot
         self.reporter = Reporter(name)
         self.problems = Problems()
+        self.tasks = Tasks(self.loop, partial(self.problems.note, "task", ""))
         self._reminders = Reminders(self.reporter, self.problems)
         self._lost_in_kernel = 0
         self.requests = Requests(self.loop)
@@ -215,6 +217,7 @@ class Driver:
             self._streams.close,
             self.sockets.close,
             *(() if self._streams.guest is None else (self._streams.guest.close,)),
+            self.tasks.close,
             self.core.shutdown,
         )
 

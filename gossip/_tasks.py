@@ -1,0 +1,74 @@
+"""Starts background tasks, so that none fails unnoticed.
+
+asyncio logs the error of a task only when the task is garbage-collected. That never happens while
+an object keeps the task in order to cancel it, so the feature would stop without a word.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from functools import partial
+from typing import Any, TypeVar
+from weakref import WeakKeyDictionary, WeakSet
+
+from gossip.errors import ClosedError
+
+T = TypeVar("T")
+
+
+class Tasks:
+    """The background tasks of one node.
+
+    Args:
+        loop: the node's event loop.
+        on_failure: gets a sentence about each task that raised: the node's own tasks, and those
+            that `spawn` started on the same loop.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, on_failure: Callable[[str], None]) -> None:
+        self._loop = loop
+        self._running: set[asyncio.Task[Any]] = set()
+        self.on_failure = on_failure
+        _of_loop.setdefault(loop, WeakSet()).add(self)
+
+    def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Runs a coroutine until it ends, or until `close`."""
+        task = self._loop.create_task(work)
+        self._running.add(task)
+        task.add_done_callback(self._running.discard)
+        task.add_done_callback(partial(_report, self))
+        return task
+
+    def close(self) -> None:
+        """Cancels all tasks but the calling one. It does not wait: a task may wait for its node."""
+        _of_loop[self._loop].discard(self)
+        for task in self._running - {asyncio.current_task()}:
+            task.cancel()
+
+
+_of_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, WeakSet[Tasks]] = WeakKeyDictionary()
+
+
+def spawn(
+    work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop | None = None
+) -> asyncio.Task[T]:
+    """Starts a task of a part that has a life of its own beside the node, such as a server.
+
+    That part keeps the task, and cancels it when the part closes. loop: if none runs now.
+    """
+    task = (loop or asyncio.get_running_loop()).create_task(work)
+    task.add_done_callback(partial(_report, None))
+    return task
+
+
+def _report(owner: Tasks | None, task: asyncio.Task[Any]) -> None:
+    error = None if task.cancelled() else task.exception()
+    if not isinstance(error, Exception) or isinstance(error, ClosedError):
+        return  # a task that follows a node may end with that node
+    loop, name = task.get_loop(), getattr(task.get_coro(), "__qualname__", task.get_name())
+    text = f"the background task {name} of gossip-core has stopped"
+    for tasks in [owner] if owner else list(_of_loop.get(loop, ())):
+        tasks.on_failure(f"{text}: {error!r}")
+    # The loop's handler logs it, and is where error trackers and the simulator look.
+    loop.call_exception_handler({"message": text, "exception": error, "task": task})

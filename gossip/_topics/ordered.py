@@ -1,0 +1,66 @@
+"""Topics whose messages keep their order across topics, for the Channels layer."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from gossip._topics.exchange import Exchange
+from gossip._topics.topic import encode_topic
+
+
+@dataclass(frozen=True, slots=True)
+class _Listener:
+    handler: Callable[[bytes], None]
+    on_gap: Callable[[], None]
+    on_close: Callable[[], None]
+
+    def _put(self, data: bytes, sender: str) -> None:
+        self.handler(data)
+
+    def _gap(self) -> None:
+        self.on_gap()
+
+    def _end(self) -> None:
+        self.on_close()
+
+
+class OrderedTopics:
+    """Passes each message to a handler as it arrives. A `Topic` has a queue and a task of its own,
+    so the messages of two topics can overtake each other there.
+
+    From now on the node also sends all its messages in one order. Use it on the node's loop.
+
+    Args:
+        exchange: that of the node.
+        on_gap: is called for each topic that may have missed messages.
+        on_close: is called for each topic when the node closes.
+    """
+
+    def __init__(
+        self, exchange: Exchange, on_gap: Callable[[], None], on_close: Callable[[], None]
+    ) -> None:
+        exchange.ordered = True
+        self._exchange, self._on_gap, self._on_close = exchange, on_gap, on_close
+        self._listeners: dict[bytes, _Listener] = {}
+
+    async def listen(self, name: str, handler: Callable[[bytes], None]) -> None:
+        """Returns when the other members know of the listener. A topic keeps its first handler.
+
+        Raises NoRoomError.
+        """
+        key = encode_topic(name)
+        if key not in self._listeners:
+            listener = _Listener(handler, self._on_gap, self._on_close)
+            self._exchange.listen(key, listener)
+            self._listeners[key] = listener
+        await self._exchange.confirmed(key)
+
+    def stop(self, name: str) -> None:
+        key = encode_topic(name)
+        if key in self._listeners:
+            self._exchange.stop(key, self._listeners.pop(key))
+
+    def remote_listeners(self, name: str) -> int:
+        """How many other members listen to a topic."""
+        return len(self._exchange.listeners(encode_topic(name)))

@@ -1,0 +1,92 @@
+"""What goes wrong inside a node is reported as that node's own problem."""
+
+import asyncio
+import errno
+import logging
+import os
+import tempfile
+
+import pytest
+
+import gossip
+import gossip.sim
+from gossip._tasks import spawn
+from gossip._tls import trust
+
+once = gossip.sim.test(seeds=1)
+
+
+async def idle(name, settings):
+    async with gossip.Node(name, **settings):
+        await asyncio.Event().wait()
+
+
+def refuse(*_, **__):
+    raise OSError(errno.EROFS, "Read-only file system")
+
+
+@pytest.mark.parametrize(
+    "missing", [(tempfile, "NamedTemporaryFile"), (os, "memfd_create")], ids=["folder", "memory"]
+)
+@once
+async def test_a_key_needs_only_one_of_a_temporary_folder_and_a_file_in_memory(
+    world, monkeypatch, missing
+):
+    monkeypatch.setattr(*missing, refuse)
+    settings = {"key": missing[1].encode().ljust(32), "topics": True}  # contexts are cached by key
+    b = (await world.run(idle, "b", settings)).node
+    async with (
+        gossip.Node("a", **settings) as a,
+        a.topic("news") as news,
+    ):
+        b.topic("news").publish(b"hello")
+        assert await news.get(timeout=1) == (b"hello", "b")
+
+
+@pytest.mark.parametrize("side", ["calls", "is called"])
+@once
+async def test_a_node_that_cannot_load_its_key_blames_itself(world, monkeypatch, caplog, side):
+    context = trust._context
+    monkeypatch.setattr(
+        trust,
+        "_context",
+        lambda keys, purpose, server: (
+            refuse() if server == (side == "is called") else context(keys, purpose, server)
+        ),
+    )
+    settings, gaps = {"key": bytes(range(32)), "topics": True}, []
+    b = (await world.run(idle, "b", settings)).node
+    async with (
+        gossip.Node("a", **settings) as a,
+        a.topic("news", on_gap=lambda: gaps.append(world.now)),
+    ):
+        await asyncio.sleep(45)
+        broken, sound = (a, b) if side == "calls" else (b, a)
+        (problem,) = broken.problems()
+        assert (problem.code, problem.where, sound.problems()) == ("topics", "", ())
+        assert "cannot load its key" in problem.text
+        assert "Read-only file system" in problem.text
+    assert gaps
+    lines = [each for each in caplog.records if each.levelno >= logging.WARNING]
+    own = {each.getMessage() for each in lines if each.gossip_node == broken.name}
+    assert own == {f"{broken.name}: {problem.text}"}
+
+
+@once
+async def test_a_background_task_that_raises_is_logged_and_counted_at_once(world):
+    async def fail():
+        raise KeyError("bug")
+
+    loop, logged = asyncio.get_running_loop(), []
+    loop.set_exception_handler(lambda _, context: logged.append(context["exception"]))
+    async with gossip.Node("a") as node:
+        kept = [node._driver.tasks.start(fail()), spawn(fail())]
+        await asyncio.wait(kept)
+        assert [type(each) for each in logged] == [KeyError, KeyError]
+        (problem,) = node.problems()
+        assert (problem.code, problem.times) == ("task", 2)
+        assert ".fail of gossip-core has stopped: KeyError('bug')" in problem.text
+        endless = node._driver.tasks.start(asyncio.Event().wait())
+    await asyncio.wait([endless])
+    assert endless.cancelled()
+    assert len(logged) == 2

@@ -10,12 +10,12 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-import threading
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
 
+from gossip._io import green
 from gossip._io.simulated import Simulated
 
 T = TypeVar("T")
@@ -25,7 +25,7 @@ class _Crew:
     """The threads of one process, and the calls that wait for one."""
 
     def __init__(self) -> None:
-        self.lock = threading.Lock()
+        self.lock = green.original("_thread", "allocate_lock")()
         self.waiting: deque[Callable[[], None]] = deque()
         self.size = 0
 
@@ -68,7 +68,7 @@ class Threads:
         crew = self._crews.setdefault(os.getpid(), _Crew())
         with crew.lock:
             if crew.size < self._most:
-                thread = threading.Thread(target=crew.work, name=self._name, daemon=True)
+                thread = green.real_thread(self._name, crew.work)
                 try:
                     thread.start()
                 except RuntimeError as error:

@@ -6,11 +6,10 @@ import asyncio
 import contextlib
 import inspect
 import logging
-import threading
+from _queue import SimpleQueue  # gevent replaces that of `queue` with one for a single thread
 from collections.abc import Callable
-from queue import SimpleQueue
 
-from gossip._io import bounds
+from gossip._io import bounds, green
 from gossip._patience import at_most
 from gossip._text import printable
 from gossip.config import AcceptMember
@@ -109,12 +108,8 @@ class AdmissionAside(Admission):
     def _thread_asks(self, question: _Question) -> None:
         if self._questions is None:
             self._questions = SimpleQueue()
-            threading.Thread(
-                target=_ask_each,
-                args=(self._questions, self._accept_member),
-                name="gossip accept_member",
-                daemon=True,
-            ).start()
+            name = "gossip accept_member"
+            green.real_thread(name, _ask_each, self._questions, self._accept_member).start()
         self._questions.put(question)
 
     def _leave_thread(self) -> None:

@@ -16,12 +16,12 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, ParamSpec, TypeVar, cast
+from typing import Any, Generic, ParamSpec, TypeVar, TypeVarTuple, cast
 from weakref import WeakSet
 
 from gossip._checks import check_timeout
 from gossip._exit import at_the_end
-from gossip._io import bounds, forks, signals
+from gossip._io import aside, bounds, forks, green, signals
 from gossip.errors import (
     ClosedError,
     ForkedError,
@@ -34,6 +34,7 @@ _log = logging.getLogger("gossip")
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 
 Work = Callable[[], Coroutine[Any, Any, None]]
 
@@ -109,7 +110,20 @@ class _Call(Generic[T]):
 
 
 class _Loop(asyncio.SelectorEventLoop):
-    """An event loop that a forked child can abandon."""
+    """An event loop that a forked child can abandon, and that also runs under gevent."""
+
+    def __init__(self) -> None:
+        super().__init__(green.selector())
+        self._start_greenlet = green.greenlet_starter()
+
+    def run_in_executor(
+        self, executor: Any, func: Callable[[*Ts], T], *args: *Ts
+    ) -> asyncio.Future[T]:
+        if executor is not None or self._start_greenlet is None:
+            return super().run_in_executor(executor, func, *args)
+        outcome: asyncio.Future[T] = self.create_future()
+        self._start_greenlet(aside.carry_out, self, lambda: func(*args), outcome)
+        return outcome
 
     def abandon(self) -> None:
         # Not `close`: that takes the pipe out of the epoll set, which is the parent's as well.
@@ -150,6 +164,7 @@ class Portal:
 
     def start(self) -> None:
         """Starts the thread, in the process that the node belongs to from now on."""
+        green.refuse_eventlet()
         check_place(self._name)
         if not self._once.acquire(blocking=False):
             raise StateError("a node can be started only once: make a new one")
@@ -159,7 +174,7 @@ class Portal:
         self._loop = _Loop()
         # Made here, as Python 3.13 starts no thread that was made before a fork.
         name = f"gossip calls of {self._name}"
-        self._thread = threading.Thread(target=self._main, name=name, daemon=True)
+        self._thread = green.real_thread(name, self._main)
         try:
             self._thread.start()
         except RuntimeError as error:
@@ -169,12 +184,19 @@ class Portal:
     # From any other thread.
 
     def wait(
-        self, timeout: float | None, work: Callable[[], Coroutine[Any, Any, T]], what: str
+        self,
+        timeout: float | None,
+        work: Callable[[], Coroutine[Any, Any, T]],
+        what: str,
+        *,
+        on_any_loop: bool = False,
     ) -> T:
         """Runs a coroutine on the loop, and returns its result. The coroutine itself respects
         `timeout`; here it only matters if the loop does not answer.
+
+        on_any_loop: the work is so short that the caller may block its own event loop for it.
         """
-        self._check_caller()
+        self._check_caller(on_any_loop)
 
         def begin(call: _Call[T]) -> None:
             call.begin(work)
@@ -265,7 +287,7 @@ class Portal:
     def _is_mine(self) -> bool:
         return self._thread.ident == threading.get_ident()
 
-    def _check_caller(self) -> None:
+    def _check_caller(self, on_any_loop: bool) -> None:
         self.check_process()
         if self._loop is None:
             raise StateError(
@@ -276,7 +298,10 @@ class Portal:
                 f"node {self._name} was called on its own thread, which would wait for itself: an "
                 "async accept_member and a finalizer may only read from the node"
             )
-        check_place(self._name)
+        if on_any_loop:
+            _check_handler(self._name)
+        else:
+            check_place(self._name)
 
     # How a call gets there and back.
 
@@ -349,7 +374,9 @@ def _patience(timeout: float | None) -> float | None:
 
 def check_place(name: str) -> None:
     """Raises unless this thread may block: it may not on an event loop, or in a signal handler."""
-    if asyncio._get_running_loop() is not None:
+    loop, me = asyncio._get_running_loop(), threading.get_ident()
+    # Under gevent, each greenlet also sees the loop that another greenlet runs.
+    if loop is not None and getattr(loop, "_thread_id", me) == me:
         raise WrongLoopError(
             f"node {name} was called on an event loop, which it would block: use gossip.Node "
             "there, or await asyncio.to_thread(...)"

@@ -10,7 +10,7 @@ import socket
 import struct
 from dataclasses import dataclass
 
-from gossip._io import bounds
+from gossip._io import bounds, green
 from gossip._udp import keep_from_children
 from gossip.errors import BindError
 from gossip.members import Address
@@ -77,7 +77,7 @@ def polled(udp: socket.socket, events: int) -> select.epoll:
 
     uvloop stops polling a descriptor that has an error; refused packets are such errors.
     """
-    poll = select.epoll()
+    poll = green.epoll()
     poll.register(udp, events)
     return poll
 

@@ -22,6 +22,7 @@ from gossip._aead import Backend
 from gossip._io import bounds
 from gossip._io.drivers.driver import Driver
 from gossip._io.drivers.layer import UpperLayer
+from gossip._io.green import real_thread
 from gossip._io.handles.subscriptions import Hub
 from gossip._udp import WAITING, Endpoint
 from gossip._worker import Worker
@@ -78,12 +79,8 @@ class ThreadDriver(Driver):
 
     def _open_packets(self) -> None:
         self.loop.add_reader(self._worker.fileno(), self._on_news)
-        thread = threading.Thread(
-            target=_serve,
-            args=(self._worker, self.name, self._patience),
-            name=f"gossip packets of {self.name}",
-            daemon=True,
-        )
+        name = f"gossip packets of {self.name}"
+        thread = real_thread(name, _serve, self._worker, self.name, self._patience)
         self._worker.beat()
         thread.start()
         _threads.add(self)
@@ -199,7 +196,7 @@ def _stop(worker: Worker, thread: threading.Thread, process: int) -> bool:
     if process != os.getpid():
         return False
     worker.stop()
-    if thread is not threading.current_thread():
+    if thread.ident != threading.get_ident():
         thread.join(bounds.THREAD_STOP_SECONDS)
         if thread.is_alive():
             _log.error("%s did not end within %g s", thread.name, bounds.THREAD_STOP_SECONDS)

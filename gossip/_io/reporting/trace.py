@@ -7,17 +7,18 @@ decodes and writes them, so that neither a large pool nor a slow disk delays the
 
 from __future__ import annotations
 
+import _socket
 import json
 import logging
 import os
 import socket
 import stat
 import struct
-import threading
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from gossip._io import bounds
+from gossip._io import bounds, green
 from gossip._io.files import write_all
 from gossip._io.reporting.decoding import decoded
 from gossip.config import Config
@@ -60,8 +61,9 @@ class Trace:
             raise ConfigError({"trace_file": f"{path}: {error.strerror}"}) from None
         except ValueError as error:
             raise ConfigError({"trace_file": str(error)}) from None
-        self._inbox, self._outbox = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
-        self._thread = threading.Thread(target=self._run, name="gossip trace", daemon=True)
+        # Not from `socket`: gevent's sockets belong to the thread that made them.
+        self._inbox, self._outbox = _socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
+        self._thread = green.real_thread("gossip trace", self._run)
         self._thread.start()
 
     def descriptor(self) -> int:
@@ -81,7 +83,7 @@ class Trace:
 
     def _run(self) -> None:
         try:
-            with self._inbox, self._file:
+            with closing(self._inbox), self._file:
                 while copy := self._inbox.recv(_HEAD.size + _PACKET_BYTES_MAX):
                     self._file.write(self._line(copy))
         except OSError as error:

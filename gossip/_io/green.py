@@ -1,0 +1,109 @@
+"""What a node needs from the system in a process that gevent has monkey-patched.
+
+gevent turns threads into greenlets, and replaces or removes the ways to wait for sockets. A node's
+loop and its packets need real threads, or they would stop all greenlets. Callers need nothing
+special: they wait on gevent's locks, which a real thread may release. eventlet's locks do not allow
+that, so eventlet is refused.
+
+Each function looks at the time of its call, because a server may patch after `import gossip`.
+"""
+
+from __future__ import annotations
+
+import select
+import selectors
+import sys
+import threading
+from collections.abc import Callable
+from typing import Any
+
+from gossip.errors import StateError
+
+
+def refuse_eventlet() -> None:
+    """Raises StateError if eventlet has patched this process."""
+    patcher = sys.modules.get("eventlet.patcher")
+    if patcher is not None and any(map(patcher.is_monkey_patched, ("thread", "select"))):
+        raise StateError(
+            "a node cannot run in a process that eventlet has monkey-patched: use gevent or threads"
+        )
+
+
+def _patched(module: str) -> bool:
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and bool(monkey.is_module_patched(module))
+
+
+def original(module: str, name: str) -> Any:
+    """An attribute of a module of the standard library, as it was before gevent's patch."""
+    if _patched(module):
+        return sys.modules["gevent.monkey"].get_original(module, name)
+    return getattr(sys.modules[module], name)
+
+
+def epoll() -> select.epoll:
+    refuse_eventlet()
+    made: select.epoll = original("select", "epoll")()
+    return made
+
+
+def selector() -> selectors.BaseSelector:
+    """For an event loop on a real thread."""
+    if not _patched("select"):
+        return selectors.DefaultSelector()
+
+    class Unpatched(selectors.PollSelector):  # gevent has removed the class for epoll
+        _selector_cls = original("select", "poll")
+
+    return Unpatched()
+
+
+def real_thread(name: str, target: Callable[..., object], *arguments: object) -> threading.Thread:
+    """A daemon thread of the system, not yet started."""
+    kind = _RealThread if _patched("threading") else threading.Thread
+    return kind(target=target, args=arguments, name=name, daemon=True)
+
+
+class _RealThread(threading.Thread):
+    """`threading.Thread` itself would start a greenlet."""
+
+    _id: int | None = None
+
+    def start(self) -> None:
+        self._alive = original("_thread", "allocate_lock")()
+        self._alive.acquire()
+        original("_thread", "start_new_thread")(self._main, ())
+
+    def _main(self) -> None:
+        self._id = threading.get_ident()
+        try:
+            self.run()
+        finally:
+            try:  # the first socket of a thread gives it a hub, which holds descriptors
+                sys.modules["gevent"].get_hub().destroy(destroy_loop=True)
+            finally:
+                self._alive.release()
+
+    @property
+    def ident(self) -> int | None:
+        return self._id
+
+    def is_alive(self) -> bool:
+        return bool(self._alive.locked())
+
+    def join(self, timeout: float | None = None) -> None:
+        if self._alive.acquire(timeout=-1 if timeout is None else timeout):
+            self._alive.release()
+
+
+def greenlet_starter() -> Callable[..., object] | None:
+    """A function with which any thread starts a greenlet in the present thread: `start(f, *args)`.
+
+    The program's callbacks run there, because its sockets work only in their own thread. None if
+    gevent has not replaced threads.
+    """
+    if not _patched("threading"):
+        return None
+    gevent = sys.modules["gevent"]
+    loop = gevent.get_hub().loop
+    return lambda *call: loop.run_callback_threadsafe(gevent.spawn, *call)

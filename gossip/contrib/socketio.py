@@ -11,10 +11,12 @@ docs/web.md.
 from __future__ import annotations
 
 import asyncio
+import os
 import threading
 import time
-from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, ExitStack
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AsyncExitStack, ExitStack, suppress
+from functools import partial
 from typing import Any
 
 from socketio.async_pubsub_manager import AsyncPubSubManager
@@ -22,16 +24,70 @@ from socketio.pubsub_manager import PubSubManager
 
 import gossip
 import gossip.blocking
+from gossip.blocking.lazy import LazyNode
 
 __all__ = ["AsyncGossipManager", "GossipManager"]
 
 _GAP = "messages of other servers may be lost"
 
 
-class AsyncGossipManager(AsyncPubSubManager):  # type: ignore[misc]  # socketio has no types
+class _HostIdPerProcess:
+    """A manager ignores the messages that have its own `host_id`. python-socketio draws that ID
+    when the manager is made, so workers that are forked afterwards would ignore each other."""
+
+    @property
+    def host_id(self) -> str:
+        pid = os.getpid()
+        return self._host_id if pid == self._host_pid else f"{self._host_id}-{pid}"
+
+    @host_id.setter
+    def host_id(self, value: str) -> None:
+        self._host_id, self._host_pid = value, os.getpid()
+
+
+class _AsyncListener:
+    """Listens to the topic of the servers, on the loop of one node."""
+
+    def __init__(self, node: gossip.Node) -> None:
+        self._node = node
+        self._topic: gossip.Topic | None = None
+        self._starting = asyncio.Lock()
+        self._stack = AsyncExitStack()
+
+    async def start(self, channel: str, on_gap: Callable[[], None]) -> gossip.Topic:
+        async with self._starting:
+            if self._topic is None:
+                topic = self._node.topic(channel, on_gap=on_gap)
+                self._topic = await self._stack.enter_async_context(topic)
+            return self._topic
+
+    async def close(self) -> None:
+        await self._stack.aclose()
+
+
+class _Listener:
+    """The same for threads."""
+
+    def __init__(self, _node: gossip.Node) -> None:
+        self._topic: gossip.blocking.Topic | None = None
+        self._starting = threading.Lock()
+        self._stack = ExitStack()
+
+    def start(self, topic: gossip.blocking.Topic) -> gossip.blocking.Topic:
+        with self._starting:
+            if self._topic is None:
+                self._topic = self._stack.enter_context(topic)
+            return self._topic
+
+    def close(self) -> None:
+        self._stack.close()
+
+
+class AsyncGossipManager(_HostIdPerProcess, AsyncPubSubManager):  # type: ignore[misc]  # no types
     """The `client_manager` of a `socketio.AsyncServer`, in the place of `AsyncRedisManager`.
 
-    Its node starts with the first client or the first `emit`.
+    In each process its node starts with the first client or the first `emit`. You can emit from any
+    event loop, through `async_to_sync`, and in a forked child.
 
     Args:
         channel: the topic that the servers share.
@@ -55,47 +111,46 @@ class AsyncGossipManager(AsyncPubSubManager):  # type: ignore[misc]  # socketio 
         **settings: Any,
     ) -> None:
         super().__init__(channel=channel, write_only=write_only, logger=logger, json=json)
-        self._given, self._settings = node, _checked(node, settings)
-        self._topic: gossip.Topic | None = None
-        self._starting = asyncio.Lock()
-        self._stack = AsyncExitStack()
+        self._node = LazyNode(_source(node, settings), _AsyncListener)
 
     async def start(self) -> gossip.Topic:
         """Joins the pool now, so that the first client does not wait. Returns the topic."""
-        async with self._starting, AsyncExitStack() as stack:
-            if self._topic is None:
-                node = self._given or await stack.enter_async_context(gossip.Node(**self._settings))
-                topic = node.topic(self.channel, on_gap=lambda: self._get_logger().warning(_GAP))
-                self._topic = topic if self.write_only else await stack.enter_async_context(topic)
-                self._stack = stack.pop_all()
-            return self._topic
+        # The loop of a server lasts. That of a caller who only emits may end after the call.
+        running = await self._node.open(on_this_loop=not self.write_only)
+        if self.write_only:
+            return running.node.topic(self.channel)
+        return await running.call(running.state.start, self.channel, partial(_log_gap, self))
 
     async def close(self) -> None:
-        """Leaves the pool. Without this call, the others log the end of the process as a crash."""
+        """Leaves the pool. If a server does not call this, the others log its end as a crash."""
         if (listener := getattr(self, "thread", None)) is not None:
             listener.cancel()
-        await self._stack.aclose()
+        if self._node.used:
+            with suppress(gossip.GossipError):  # its start failed, or the node is closed already
+                running = await self._node.open()
+                await running.call(running.state.close)
+        await self._node.close()
 
-    async def connect(self, eio_sid: str, namespace: str) -> Any:
-        await self.start()  # or the first client would miss what is emitted during the start
-        return await super().connect(eio_sid, namespace)
+    async def pre_connect(self, eio_sid: str, namespace: str) -> Any:
+        await self.start()  # before the client is told, or it would miss what is emitted meanwhile
+        return await super().pre_connect(eio_sid, namespace)
 
     async def _publish(self, data: dict[str, Any]) -> None:
-        topic = self._topic or await self.start()
-        topic.publish(self.json.dumps(data).encode())
-        await topic.drain()
+        running = await self._node.open(on_this_loop=hasattr(self, "thread"))
+        await running.call(_send, running.node, self.channel, self.json.dumps(data).encode())
 
     async def _listen(self) -> AsyncIterator[bytes]:
         try:
-            topic = await self.start()
+            topic, running = await self.start(), await self._node.open()
         except gossip.GossipError:
             await asyncio.sleep(1)  # python-socketio logs the error, and tries again at once
             raise
-        async for message in topic:
-            yield message.data
+        with suppress(gossip.ClosedError):
+            while (message := await running.call(anext, topic, None)) is not None:
+                yield message.data
 
 
-class GossipManager(PubSubManager):  # type: ignore[misc]  # socketio has no types
+class GossipManager(_HostIdPerProcess, PubSubManager):  # type: ignore[misc]  # no types
     """The same for a `socketio.Server` on threads, in the place of `RedisManager`.
 
     With `write_only=True` it also lets a script or a Celery task emit to the clients of any server.
@@ -115,33 +170,31 @@ class GossipManager(PubSubManager):  # type: ignore[misc]  # socketio has no typ
         **settings: Any,
     ) -> None:
         super().__init__(channel=channel, write_only=write_only, logger=logger, json=json)
-        self._given, self._settings = node, _checked(node, settings)
-        self._topic: gossip.blocking.Topic | None = None
-        self._starting = threading.Lock()
-        self._stack = ExitStack()
+        self._node = LazyNode(_source(node, settings), _Listener)
 
     def start(self) -> gossip.blocking.Topic:
         """Joins the pool now, so that the first client does not wait. Returns the topic."""
-        with self._starting, ExitStack() as stack:
-            if self._topic is None:
-                node = self._given or stack.enter_context(gossip.blocking.Node(**self._settings))
-                topic = node.topic(self.channel, on_gap=lambda: self._get_logger().warning(_GAP))
-                self._topic = topic if self.write_only else stack.enter_context(topic)
-                self._stack = stack.pop_all()
-            return self._topic
+        running = self._node.open_blocking()
+        assert isinstance(running.handle, gossip.blocking.Node)
+        if self.write_only:
+            return running.handle.topic(self.channel)
+        topic = running.handle.topic(self.channel, on_gap=partial(_log_gap, self))
+        return running.state.start(topic)
 
     def close(self) -> None:
-        """Leaves the pool. Without this call, the others log the end of the process as a crash."""
-        self._stack.close()
+        """Leaves the pool now, and not only when the process exits."""
+        if self._node.used:
+            with suppress(gossip.GossipError):  # its start failed
+                self._node.open_blocking().state.close()
+        self._node.close_blocking()
 
-    def connect(self, eio_sid: str, namespace: str) -> Any:
-        self.start()  # or the first client would miss what is emitted during the start
-        return super().connect(eio_sid, namespace)
+    def pre_connect(self, eio_sid: str, namespace: str) -> Any:
+        self.start()  # before the client is told, or it would miss what is emitted meanwhile
+        return super().pre_connect(eio_sid, namespace)
 
     def _publish(self, data: dict[str, Any]) -> None:
-        topic = self.start()
-        topic.publish(self.json.dumps(data).encode())
-        topic.drain()
+        running = self._node.open_blocking()
+        running.wait(_send, running.node, self.channel, self.json.dumps(data).encode())
 
     def _listen(self) -> Iterator[bytes]:
         try:
@@ -153,10 +206,23 @@ class GossipManager(PubSubManager):  # type: ignore[misc]  # socketio has no typ
             yield message.data
 
 
-def _checked(node: object, settings: dict[str, Any]) -> dict[str, Any]:
-    """The settings of a manager's own node. A wrong one raises now, not with the first client."""
-    if node is not None and settings:
+async def _send(node: gossip.Node, channel: str, data: bytes) -> None:
+    topic = node.topic(channel)
+    topic.publish(data)
+    await topic.drain()
+
+
+def _log_gap(manager: AsyncGossipManager | GossipManager) -> None:
+    manager._get_logger().warning(_GAP)
+
+
+def _source(
+    node: gossip.Node | gossip.blocking.Node | None, settings: dict[str, Any]
+) -> gossip.Node | gossip.blocking.Node | gossip.NodeConfig:
+    """The node, or the settings of one. A wrong setting raises now, not with the first client."""
+    if node is None:
+        settings.update(topics=True, handle_signals=False)  # signals are the server's
+        return gossip.NodeConfig(**settings)
+    if settings:
         raise gossip.ArgumentError(f"give a node or its settings, not both: {', '.join(settings)}")
-    settings = settings | {"topics": True, "handle_signals": False}  # signals are the server's
-    gossip.NodeConfig(**settings)
-    return settings
+    return node

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import queue
+import sys
+import types
 
 import pytest
 
 import gossip
+import gossip.blocking
 from gossip._topics import bounds
 
 from .nodes import SECONDS_MAX, SERF, blocking_node, serf_node
@@ -52,19 +56,17 @@ async def test_a_channel_gets_what_another_process_sends_to_it_or_to_its_groups(
             await a.send(outside, {"number": number})
         assert [(await b.receive(outside))["number"] for _ in range(3)] == [0, 1, 2]
         with pytest.raises(gossip.ArgumentError, match="another process"):
-            await a.group_add("room", inside)
+            await a.receive(inside)
 
 
-async def test_a_named_channel_is_reached_until_its_receiver_is_cancelled():
+async def test_a_named_channel_stays_in_its_groups_when_a_receive_times_out():
     async with layers() as (a, b):
         await b.group_add("workers", "thumbnails")
         await a.send("thumbnails", {"type": "first"})
         assert await b.receive("thumbnails") == {"type": "first"}
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(b.receive("thumbnails"), 0.01)
-        await b.group_send("workers", {"type": "for nobody"})
-        await b.group_add("others", "thumbnails")
-        await b.group_send("others", {"type": "second"})
+        await a.group_send("workers", {"type": "second"})
         assert await b.receive("thumbnails") == {"type": "second"}
 
 
@@ -111,3 +113,43 @@ def test_a_script_emits_to_a_server_on_threads():
         manager.thread.join()
         with pytest.raises(gossip.ArgumentError, match="not both"):
             GossipManager(node=node, bind="127.0.0.1:0")
+
+
+@pytest.mark.parametrize("write_only", [True, False])
+def test_emitters_work_from_any_event_loop(write_only):
+    need("socketio")
+    from gossip.contrib.socketio import AsyncGossipManager, GossipManager
+
+    async def emit_without_await(manager, number):
+        manager.emit("count", number)
+
+    with blocking_node("web", topics=True, **SETTINGS) as node, node.topic("socketio") as topic:
+        settings = SETTINGS | {"write_only": write_only, "seeds": [str(node.address)]}
+        on_loops = AsyncGossipManager(name="view", **settings)
+        with contextlib.closing(GossipManager(name="bot", **settings)) as on_threads:
+            for number in range(2):
+                asyncio.run(on_loops.emit("count", number))
+                asyncio.run(emit_without_await(on_threads, number + 2))
+            asyncio.run(on_loops.close())
+        heard = [json.loads(topic.get(timeout=SECONDS_MAX).data)["data"] for _ in range(4)]
+    assert sorted(heard) == [[0], [1], [2], [3]]
+
+
+def test_an_emitter_that_is_garbage_leaves_the_pool():
+    need("socketio")
+    from gossip.contrib.socketio import GossipManager
+
+    with blocking_node("web", topics=True, **SETTINGS) as node:
+        ends = node.events(gossip.MemberLeft, gossip.MemberFailed, snapshot=False)
+        settings = SETTINGS | {"name": "task", "seeds": [str(node.address)]}
+        GossipManager(write_only=True, **settings).emit("said", "hello")
+        assert isinstance(ends.get(timeout=SECONDS_MAX), gossip.MemberLeft)
+
+
+def test_a_process_that_eventlet_has_patched_is_refused_by_name(monkeypatch):
+    own = layer("a")
+    patcher = types.SimpleNamespace(is_monkey_patched=lambda _: True)
+    monkeypatch.setitem(sys.modules, "eventlet.patcher", patcher)
+    for start in (gossip.blocking.Node(**SETTINGS).start, lambda: asyncio.run(own.new_channel())):
+        with pytest.raises(gossip.StateError, match="eventlet has monkey-patched"):
+            start()

@@ -1,0 +1,171 @@
+"""A node for the adapters of frameworks, whose objects are made at import and used anywhere.
+
+Such an object is called from many threads and event loops, some of which live for one call, and
+also in forked children. So its node starts with the first use in each process, and normally runs on
+a thread of its own. That node is a `gossip.blocking.Node`, which leaves when the process exits.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import threading
+import weakref
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Any, Generic, TypeVar
+
+import gossip
+from gossip._io import green
+from gossip._io.simulated import Simulated
+from gossip._tasks import spawn
+from gossip.blocking.node import Node
+from gossip.errors import ClosedError
+
+T = TypeVar("T")
+State = TypeVar("State")
+
+
+class Running(Generic[State]):
+    """A started node, and the way to its event loop.
+
+    Attributes:
+        handle: the node as it was given or made.
+        node: the same node, for use on its loop.
+        state: what the adapter keeps for this node.
+    """
+
+    def __init__(self, handle: gossip.Node | Node, make: Callable[[gossip.Node], State]) -> None:
+        self.handle = handle
+        self.node = handle._serf if isinstance(handle, Node) else handle
+        self._driver = self.node._open()
+        self.state = make(self.node)
+
+    async def call(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: object) -> T:
+        """Runs a coroutine on the node's loop, from any loop. Raises ClosedError."""
+        if asyncio.get_running_loop() is self._driver.loop:
+            return await work(*arguments)
+        try:
+            return await asyncio.wrap_future(self.submit(work, *arguments))
+        except asyncio.CancelledError:
+            task = asyncio.current_task()
+            if task is None or task.cancelling():
+                raise
+            raise ClosedError("the node was closed while this call waited") from None
+
+    def wait(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: object) -> T:
+        """Like `call`, but blocks. Unlike a blocking node, it does so on an event loop, too."""
+        assert isinstance(self.handle, Node)
+        return self.handle._portal.wait(None, lambda: work(*arguments), "a call", on_any_loop=True)
+
+    def submit(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: object) -> Future[T]:
+        """Like `call`, but does not wait."""
+        self._driver.check_open()
+        return asyncio.run_coroutine_threadsafe(work(*arguments), self._driver.loop)
+
+    def soon(self, function: Callable[..., object], *arguments: object) -> None:
+        """Calls a function on the node's loop, unless that loop has ended."""
+        with suppress(RuntimeError):
+            self._driver.loop.call_soon_threadsafe(function, *arguments)
+
+
+class LazyNode(Generic[State]):
+    """Starts one node in each process that uses it. After a failed start, or after `close`, the
+    next use starts another one.
+
+    Args:
+        source: the settings of the node; or a node that the program starts and closes itself.
+        make: makes what the adapter keeps for a started node. It may run on any thread.
+    """
+
+    def __init__(
+        self, source: gossip.NodeConfig | gossip.Node | Node, make: Callable[[gossip.Node], State]
+    ) -> None:
+        self._source, self._make = source, make
+        self._starts: dict[int, Future[Running[State]]] = {}  # by process, and without a lock
+        self._starting: asyncio.Task[None] | None = None
+        if isinstance(source, gossip.NodeConfig):
+            weakref.finalize(self, _leave_soon, self._starts).atexit = False
+
+    @property
+    def used(self) -> bool:
+        """Whether the node of this process runs or starts."""
+        return os.getpid() in self._starts
+
+    async def open(self, *, on_this_loop: bool = False) -> Running[State]:
+        """Returns the node of this process. on_this_loop: a new node gets no thread of its own."""
+        start = self._start(on_this_loop or isinstance(asyncio.get_running_loop(), Simulated))
+        return start.result() if start.done() else await asyncio.wrap_future(start)
+
+    def open_blocking(self) -> Running[State]:
+        return self._start(on_this_loop=False).result()
+
+    async def close(self) -> None:
+        """Leaves the pool, unless the node is the program's."""
+        if not self.used:
+            return
+        running = await self.open()
+        if isinstance(running.handle, Node):
+            await asyncio.to_thread(self.close_blocking)
+        elif self._starts.pop(os.getpid(), None) and running.handle is not self._source:
+            with suppress(ClosedError):
+                await running.call(running.node.__aexit__, None, None, None)
+
+    def close_blocking(self) -> None:
+        start = self._starts.pop(os.getpid(), None)
+        if start is not None and start.exception() is None:
+            handle = start.result().handle
+            if isinstance(handle, Node) and handle is not self._source:
+                handle.__exit__(None, None, None)
+
+    def _start(self, on_this_loop: bool) -> Future[Running[State]]:
+        if (start := self._starts.get(os.getpid())) is not None:
+            return start
+        start = Future()
+        start.set_running_or_notify_cancel()  # so no caller can cancel it for the others
+        if (earlier := self._starts.setdefault(os.getpid(), start)) is not start:
+            return earlier
+        source = self._source
+        try:
+            if not isinstance(source, gossip.NodeConfig):
+                start.set_result(Running(source, self._make))
+            elif on_this_loop:
+                self._starting = spawn(self._start_here(start, source))
+            else:  # a blocking node cannot be started from an event loop
+                green.refuse_eventlet()
+                threading.Thread(target=self._start_apart, args=(start, source)).start()
+        except Exception as error:
+            self._fail(start, error)
+        return start
+
+    async def _start_here(self, start: Future[Running[State]], config: gossip.NodeConfig) -> None:
+        try:
+            start.set_result(Running(await gossip.Node.from_config(config).start(), self._make))
+        except asyncio.CancelledError:
+            self._fail(start, ClosedError("the event loop ended while the node started"))
+            raise
+        except Exception as error:
+            self._fail(start, error)
+
+    def _start_apart(self, start: Future[Running[State]], config: gossip.NodeConfig) -> None:
+        try:
+            start.set_result(Running(Node.from_config(config).start(), self._make))
+        except Exception as error:
+            self._fail(start, error)
+
+    def _fail(self, start: Future[Running[State]], error: Exception) -> None:
+        self._starts.pop(os.getpid(), None)
+        start.set_exception(error)
+
+
+def _leave_soon(starts: dict[int, Future[Running[Any]]]) -> None:
+    """The adapter is garbage, as when a task makes an emitter for one message."""
+    start = starts.get(os.getpid())
+    if start is None or not start.done():
+        return
+    running = start.result()
+    with suppress(gossip.GossipError):
+        leaving = running.submit(running.node.__aexit__, None, None, None)
+        # This keeps the blocking node, which would close at once if nothing referred to it.
+        leaving.add_done_callback(lambda _: running)

@@ -1,0 +1,172 @@
+"""The channels of one process for the Channels layer: their messages, and their groups."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from typing import NamedTuple
+
+from gossip.errors import ClosedError
+
+_log = logging.getLogger("gossip")
+
+
+class Limits(NamedTuple):
+    """The settings of the layer. `capacity` gets the name of a channel; the others are seconds."""
+
+    capacity: Callable[[str], int]
+    expiry: float
+    group_expiry: float
+
+
+class _Inbox:
+    """The messages of one channel, each with the time at which it expires."""
+
+    def __init__(self) -> None:
+        self.messages: deque[tuple[float, bytes]] = deque()
+        self.changed = asyncio.Event()
+        self.receivers = 0
+        self.overflowed = False
+
+
+class Inboxes:
+    """Holds something for a channel only while it has messages, groups, a receiver or a consumer.
+
+    Any thread may call `take`. All other methods belong to the node's loop.
+
+    Args:
+        limits: the settings of the layer.
+        group_emptied: gets the name of a group that has lost its last channel.
+
+    Attributes:
+        consumers: the channels of running consumers, which stay in their groups.
+    """
+
+    def __init__(self, limits: Limits, group_emptied: Callable[[str], None]) -> None:
+        self._limits, self._group_emptied = limits, group_emptied
+        self._inboxes: dict[str, _Inbox] = {}
+        self._taking = threading.Lock()  # for removing messages
+        self._groups: dict[str, dict[str, float]] = {}  # when each channel's membership expires
+        self._groups_of: dict[str, set[str]] = {}
+        self._closed = False
+        self.consumers: set[str] = set()
+
+    # Messages.
+
+    def put(self, channel: str, message: bytes) -> None:
+        inbox = self._inbox(channel)
+        with self._taking:
+            inbox.messages.append((time.monotonic() + self._limits.expiry, message))
+            if full := len(inbox.messages) > self._limits.capacity(channel):
+                inbox.messages.popleft()
+        inbox.changed.set()
+        if full and not inbox.overflowed:
+            inbox.overflowed = True
+            _log.warning("the channel %s is full, and loses its oldest messages", channel)
+
+    def take(self, channel: str) -> bytes | None:
+        """The oldest message that has not expired."""
+        if (inbox := self._inboxes.get(channel)) is None:
+            return None
+        self._drop_expired(channel, inbox)
+        with self._taking:
+            return inbox.messages.popleft()[1] if inbox.messages else None
+
+    async def wait(self, channel: str) -> None:
+        """Waits until the channel has a message, but does not take it. Raises ClosedError."""
+        inbox = self._inbox(channel)
+        inbox.receivers += 1
+        try:
+            while not inbox.messages:
+                if self._closed:
+                    raise ClosedError("the channel layer was closed while this call waited")
+                inbox.changed.clear()
+                await inbox.changed.wait()
+        finally:
+            inbox.receivers -= 1
+            self._free(channel)
+
+    def _inbox(self, channel: str) -> _Inbox:
+        if channel not in self._inboxes:
+            self._inboxes[channel] = _Inbox()
+        return self._inboxes[channel]
+
+    def _drop_expired(self, channel: str, inbox: _Inbox) -> int:
+        now, count = time.monotonic(), 0
+        with self._taking:
+            while inbox.messages and inbox.messages[0][0] <= now:
+                inbox.messages.popleft()
+                count += 1
+        if count:
+            _log.info("%d messages of the channel %s expired unread", count, channel)
+        return count
+
+    def _free(self, channel: str) -> None:
+        inbox = self._inboxes.get(channel)
+        if inbox is not None and not inbox.messages and not inbox.receivers:
+            del self._inboxes[channel]
+
+    # Groups.
+
+    def join(self, group: str, channel: str) -> None:
+        self._groups.setdefault(group, {})[channel] = time.monotonic() + self._limits.group_expiry
+        self._groups_of.setdefault(channel, set()).add(group)
+
+    def leave(self, group: str, channel: str) -> None:
+        if self._groups.get(group, {}).pop(channel, None) is None:
+            return
+        self._groups_of[channel].remove(group)
+        if not self._groups_of[channel]:
+            del self._groups_of[channel]
+        if not self._groups[group]:
+            del self._groups[group]
+            self._group_emptied(group)
+
+    def members(self, group: str) -> list[str]:
+        """The channels of a group. Those whose membership has expired leave it now."""
+        now = time.monotonic()
+        for channel, expires in list(self._groups.get(group, {}).items()):
+            if expires <= now and channel not in self.consumers:
+                self.leave(group, channel)
+        return list(self._groups.get(group, ()))
+
+    def _leave_all(self, channel: str) -> None:
+        for group in list(self._groups_of.get(channel, ())):
+            self.leave(group, channel)
+
+    # Cleaning up.
+
+    def in_use(self, channel: str) -> bool:
+        return channel in self._inboxes or channel in self._groups_of
+
+    def expire(self) -> None:
+        """Drops old messages and memberships. A channel that lets a message expire has lost its
+        reader, so it leaves its groups."""
+        for channel, inbox in list(self._inboxes.items()):
+            if self._drop_expired(channel, inbox) and channel not in self.consumers:
+                self._leave_all(channel)
+            self._free(channel)
+        for group in list(self._groups):
+            self.members(group)
+
+    def clear(self, channel: str) -> None:
+        """Drops the messages and groups of a channel. A receiver goes on waiting."""
+        self._leave_all(channel)
+        if channel in self._inboxes:
+            with self._taking:
+                self._inboxes[channel].messages.clear()
+            self._free(channel)
+
+    def clear_all(self) -> None:
+        for channel in [*self._inboxes, *self._groups_of]:
+            self.clear(channel)
+
+    def close(self) -> None:
+        if not self._closed:
+            self._closed = True
+            for inbox in self._inboxes.values():
+                inbox.changed.set()

@@ -1,0 +1,204 @@
+"""The layer for Channels and the manager for python-socketio, in virtual time."""
+
+import asyncio
+import contextlib
+
+import pytest
+import socketio
+from aiohttp import web
+from channels.consumer import AsyncConsumer
+from channels.exceptions import MessageTooLarge, StopConsumer
+
+import gossip
+import gossip.sim
+from gossip._topics import bounds
+from gossip.contrib.channels import GossipChannelLayer
+from gossip.contrib.socketio import AsyncGossipManager
+
+once = gossip.sim.test(seeds=1)
+
+
+@contextlib.asynccontextmanager
+async def layer_of(name, **settings):
+    layer = GossipChannelLayer(name=name, **settings)
+    try:
+        yield layer
+    finally:
+        await layer.close()
+
+
+async def reader(name, heard, channels, groups=()):
+    """Reads a channel of its own, or the named channel that is in `channels` already."""
+    async with layer_of(name) as layer:
+        if not channels:
+            channels.append(await layer.new_channel())
+        for group in groups:
+            await layer.group_add(group, channels[0])
+        while True:
+            heard.append((await layer.receive(channels[0]))["n"])
+
+
+async def nothing_comes(layer, channel):
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(layer.receive(channel), 1)
+
+
+async def kept_by(layer):
+    """The names of all channels and groups that the layer holds something for."""
+    inboxes = (await layer._node.open()).state.inboxes
+    return {*inboxes._inboxes, *inboxes._groups, *inboxes._groups_of, *inboxes.consumers}
+
+
+@once
+async def test_send_and_group_send_keep_their_order_whatever_the_size(world):
+    heard, channels = [], []
+    await world.run(reader, "reader", heard, channels, ["red", "blue"])
+    await asyncio.sleep(1)
+    async with layer_of("writer") as layer:
+        for n in range(60):
+            message = {"n": n, "padding": bytes(5 * bounds.PIECE_BYTES if n % 7 == 0 else 0)}
+            if n % 3:
+                await layer.group_send(["red", "blue"][n % 2], message)
+            else:
+                await layer.send(channels[0], message)
+        await world.until(lambda: len(heard) == 60)
+    assert heard == list(range(60))
+
+
+@pytest.mark.parametrize("named", [[], ["thumbnails"]], ids=["specific", "named"])
+@once
+async def test_a_change_of_a_group_by_another_process_holds_for_the_next_message(world, named):
+    heard, channels = [], named.copy()
+    await world.run(reader, "socket", heard, channels)
+    await asyncio.sleep(1)
+    async with layer_of("view") as layer:
+        await layer.group_add("staff", channels[0])
+        await layer.group_send("staff", {"n": 1})
+        await layer.group_discard("staff", channels[0])
+        await layer.group_send("staff", {"n": 2})
+        await layer.send(channels[0], {"n": 3})
+        await world.until(lambda: 3 in heard)
+    assert heard == [1, 3]
+
+
+@once
+async def test_a_change_of_a_group_raises_for_a_frozen_process_but_not_for_an_ended_one(world):
+    channels = []
+    host = await world.run(reader, "socket", [], channels, ["staff"])
+    await asyncio.sleep(1)
+    async with layer_of("view", probe_interval=60) as layer:
+        await layer.new_channel()
+        world.stall(host, 6)
+        with pytest.raises(gossip.TimeoutExpired, match="did not confirm"):
+            await layer.group_discard("staff", channels[0])
+        await world.stop(host)
+        await layer.group_discard("staff", channels[0])
+
+
+@once
+async def test_a_receive_that_is_cancelled_at_any_step_loses_no_message(world):
+    async with layer_of("a") as layer:
+        channel = await layer.new_channel()
+        await layer.group_add("news", channel)
+        for steps in range(4):
+            receiving = asyncio.create_task(layer.receive(channel))
+            await asyncio.sleep(0.1)
+            await layer.group_send("news", {"n": steps})
+            for _ in range(steps):
+                await asyncio.sleep(0)
+            assert await (layer.receive(channel) if receiving.cancel() else receiving) == {
+                "n": steps
+            }
+
+
+@pytest.mark.parametrize("end", [StopConsumer, KeyError])
+@once
+async def test_a_consumer_keeps_its_groups_while_it_runs_and_leaves_nothing(
+    world, monkeypatch, end
+):
+    class Consumer(AsyncConsumer):
+        async def dispatch(self, message):
+            if message["type"] == "last":
+                raise end
+            await self.channel_layer.group_add("room", self.channel_name)
+
+    async with layer_of("a", group_expiry=5) as layer:
+        monkeypatch.setattr("channels.consumer.get_channel_layer", lambda _: layer)
+        client = asyncio.Queue()
+        client.put_nowait({"type": "connect"})
+        consumer = asyncio.create_task(Consumer()({}, client.get, None))
+        await asyncio.sleep(20)
+        for kind in ("last", "unread", "unread"):
+            await layer.group_send("room", {"type": kind})
+        with contextlib.suppress(KeyError):
+            await asyncio.wait_for(consumer, 1)
+        await asyncio.sleep(0.01)
+        assert not await kept_by(layer)
+
+
+@once
+async def test_messages_and_memberships_expire_and_leave_nothing(world):
+    async with layer_of("a", expiry=5, group_expiry=30) as layer:
+        assert (layer.expiry, layer.group_expiry) == (5, 30)
+        unread, quiet = await layer.new_channel(), await layer.new_channel()
+        await layer.group_add("busy", unread)
+        await layer.group_add("calm", quiet)
+        await layer.group_send("busy", {"n": 1})
+        await asyncio.sleep(20)
+        assert await kept_by(layer) == {"calm", quiet}
+        await layer.group_add("calm", quiet)
+        await asyncio.sleep(20)
+        await layer.group_send("calm", {"n": 2})
+        assert await layer.receive(quiet) == {"n": 2}
+        await asyncio.sleep(11)
+        await layer.group_send("calm", {"n": 3})
+        await nothing_comes(layer, quiet)
+        assert not await kept_by(layer)
+    with pytest.raises(gossip.ArgumentError, match="expiry must be seconds"):
+        GossipChannelLayer(expiry="60")
+
+
+@once
+async def test_a_waiting_receiver_outlives_a_flush_and_ends_with_the_layer(world):
+    async with layer_of("a") as layer:
+        channel = await layer.new_channel()
+        await layer.group_add("room", channel)
+        receiving = asyncio.create_task(layer.receive(channel))
+        await asyncio.sleep(1)
+        await layer.flush()
+        await layer.group_send("room", {"n": 1})
+        await layer.send(channel, {"n": 2})
+        assert await receiving == {"n": 2}
+        with pytest.raises(MessageTooLarge):
+            await layer.send(channel, {"data": bytes(bounds.MESSAGE_BYTES)})
+        receiving = asyncio.create_task(layer.receive(channel))
+        await asyncio.sleep(1)
+    with pytest.raises(gossip.ClosedError):
+        await receiving
+
+
+async def socketio_worker(name):
+    server = socketio.AsyncServer(async_mode="aiohttp", client_manager=AsyncGossipManager())
+    app = web.Application()
+    server.attach(app)
+    runner = web.AppRunner(app)
+    await runner.setup()
+    await web.TCPSite(runner, "0.0.0.0", 80).start()
+    await asyncio.Event().wait()
+
+
+@gossip.sim.test(seeds=2)
+async def test_the_first_client_of_a_worker_gets_the_very_next_emit(world):
+    async def idle(name):
+        async with gossip.Node(name, topics=True):
+            await asyncio.Event().wait()
+
+    world.start(socketio_worker, "web")
+    await world.run(idle, "seed")
+    emitter = AsyncGossipManager(write_only=True)
+    await emitter.start()
+    async with socketio.AsyncSimpleClient() as client:
+        await client.connect("http://web", transports=["websocket"])
+        await emitter.emit("said", "hello")
+        assert await client.receive(timeout=5) == ["said", "hello"]
+    await emitter.close()

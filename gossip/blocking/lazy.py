@@ -2,7 +2,8 @@
 
 Such an object is called from many threads and event loops, some of which live for one call, and
 also in forked children. So its node starts with the first use in each process, and normally runs on
-a thread of its own. That node is a `gossip.blocking.Node`, which leaves when the process exits.
+a thread of its own. That node is a `gossip.blocking.Node`, which leaves when the process exits, or
+when the adapter is garbage.
 """
 
 from __future__ import annotations
@@ -10,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-import weakref
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from contextlib import suppress
@@ -46,8 +46,10 @@ class Running(Generic[State]):
         """Runs a coroutine on the node's loop, from any loop. Raises ClosedError."""
         if asyncio.get_running_loop() is self._driver.loop:
             return await work(*arguments)
+        self._driver.check_open()
+        outcome = asyncio.run_coroutine_threadsafe(work(*arguments), self._driver.loop)
         try:
-            return await asyncio.wrap_future(self.submit(work, *arguments))
+            return await asyncio.wrap_future(outcome)
         except asyncio.CancelledError:
             task = asyncio.current_task()
             if task is None or task.cancelling():
@@ -58,11 +60,6 @@ class Running(Generic[State]):
         """Like `call`, but blocks. Unlike a blocking node, it does so on an event loop, too."""
         assert isinstance(self.handle, Node)
         return self.handle._portal.wait(None, lambda: work(*arguments), "a call", on_any_loop=True)
-
-    def submit(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: object) -> Future[T]:
-        """Like `call`, but does not wait."""
-        self._driver.check_open()
-        return asyncio.run_coroutine_threadsafe(work(*arguments), self._driver.loop)
 
     def soon(self, function: Callable[..., object], *arguments: object) -> None:
         """Calls a function on the node's loop, unless that loop has ended."""
@@ -85,8 +82,6 @@ class LazyNode(Generic[State]):
         self._source, self._make = source, make
         self._starts: dict[int, Future[Running[State]]] = {}  # by process, and without a lock
         self._starting: asyncio.Task[None] | None = None
-        if isinstance(source, gossip.NodeConfig):
-            weakref.finalize(self, _leave_soon, self._starts).atexit = False
 
     @property
     def used(self) -> bool:
@@ -157,15 +152,3 @@ class LazyNode(Generic[State]):
     def _fail(self, start: Future[Running[State]], error: Exception) -> None:
         self._starts.pop(os.getpid(), None)
         start.set_exception(error)
-
-
-def _leave_soon(starts: dict[int, Future[Running[Any]]]) -> None:
-    """The adapter is garbage, as when a task makes an emitter for one message."""
-    start = starts.get(os.getpid())
-    if start is None or not start.done():
-        return
-    running = start.result()
-    with suppress(gossip.GossipError):
-        leaving = running.submit(running.node.__aexit__, None, None, None)
-        # This keeps the blocking node, which would close at once if nothing referred to it.
-        leaving.add_done_callback(lambda _: running)

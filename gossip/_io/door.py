@@ -15,6 +15,7 @@ from typing import Final, cast
 
 from gossip._io import bounds
 from gossip._io.listener import Listener
+from gossip._tasks import spawn
 from gossip.errors import BindError
 from gossip.members import Address
 
@@ -99,7 +100,7 @@ class Door:
             else:
                 self.tell("%d clients are connected: further ones are closed", count)
             return
-        task = asyncio.create_task(self._greet(client))
+        task = spawn(self._greet(client))
         self._greeted.add(task)
         task.add_done_callback(self._greeted.discard)
 

@@ -120,7 +120,7 @@ class Peers:
         self._lines.forked()
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
-        task = self._driver.loop.create_task(work)
+        task = self._driver.tasks.start(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

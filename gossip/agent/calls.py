@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import gossip
 from gossip._io.files import on_disk, replace_file
 from gossip._io.key_sources import find_keys
+from gossip._tasks import spawn
 from gossip.agent.parts import Context, Part
 from gossip.agent.services import Catalogue
 from gossip.agent.settings import Own, pairs_in, users_in
@@ -56,7 +57,7 @@ class Authority(Part):
             if file is not None:
                 with suppress(OSError):  # there is none yet
                     calls.book.learn(await on_disk(asyncio.get_running_loop(), file.read_bytes))
-            keeping = asyncio.create_task(self._keep(calls.book, file))
+            keeping = spawn(self._keep(calls.book, file))
         try:
             async with calls.running():
                 yield

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from importlib.util import find_spec
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import gossip
 from gossip._guard import place_to_serve
+from gossip._tasks import spawn
 from gossip.agent.parts import FREE, Context, Part
 from gossip.agent.seeds import keep_company
 from gossip.agent.settings import Own
@@ -89,7 +89,7 @@ class Gateway(Part):
         datacenter, ready = context.own.datacenter, context.ready
         dns = Server(context.catalogue, FREE, datacenter=datacenter, ready=ready)
         async with open_doors(context.node, context.servers["http"], dns.answered, elsewhere):
-            company = asyncio.create_task(keep_company(elsewhere.node))
+            company = spawn(keep_company(elsewhere.node))
             try:
                 yield
             finally:

@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
 import gossip
+from gossip._tasks import spawn
 from gossip._text import one_line
 from gossip.agent.handling import ALL, Handled, Handler, Happening, parse_handler
 from gossip.agent.parts import Context, Part
@@ -60,7 +61,7 @@ class Worker:
                 text = "event handler %r is too slow: %d events wait for it, further ones are lost"
                 _log.warning(text, self.handler.command, WAITING_MAX)
         if self._task is None:
-            self._task = asyncio.create_task(self._work())
+            self._task = spawn(self._work())
 
     async def finish(self, timeout: float) -> None:
         """Waits until all runs are finished. Ends them if that takes longer than `timeout`."""
@@ -155,7 +156,7 @@ class Handling(Part):
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        following = asyncio.create_task(self._follow(self.context.node.events(*ALL.types)))
+        following = spawn(self._follow(self.context.node.events(*ALL.types)))
         try:
             yield
         finally:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Any, TypeAlias
 
 import gossip
+from gossip._tasks import spawn
 from gossip._text import printable
 from gossip.agent.config.judge import Settings
 from gossip.agent.kind import Kind, called_by_bare, seeds_are_bare
@@ -139,7 +140,7 @@ class Agent:
                     works = [keep_watchdog(), keep_company(self.node)]
                     if self._is_free:
                         works.append(self._give_way(events))
-                    tasks = [asyncio.create_task(work) for work in works]
+                    tasks = [spawn(work) for work in works]
                     notify("READY=1")
                     try:
                         await self._follow(events, show)
@@ -179,7 +180,7 @@ class Agent:
 
     def reload(self) -> asyncio.Task[None]:
         """Reads the settings again and takes over what can change; with a fault nothing does."""
-        self._reloading = asyncio.create_task(self._reload(self._reloading))
+        self._reloading = spawn(self._reload(self._reloading))
         return self._reloading
 
     async def _reload(self, last: asyncio.Task[None] | None) -> None:

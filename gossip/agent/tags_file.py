@@ -14,6 +14,7 @@ from pathlib import Path, PurePath
 import gossip
 from gossip._io.files import on_disk, replace_file
 from gossip._serf.tags import encode_tags
+from gossip._tasks import spawn
 from gossip._text import one_line
 from gossip.agent.parts import Part
 
@@ -47,7 +48,7 @@ class TagsFile(Part):
     async def running(self) -> AsyncIterator[None]:
         self._written = self._tags()
         events = self.context.node.events(gossip.MemberUpdated)
-        following = asyncio.create_task(self._follow(events))
+        following = spawn(self._follow(events))
         try:
             yield
         finally:

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from gossip._patience import at_most
+from gossip._tasks import spawn
 from gossip.catalog.kinds import PID, TTL, Kind, Looked
 from gossip.catalog.processes import open_process
 from gossip.catalog.records import Health
@@ -78,7 +79,7 @@ class Running:
         if isinstance(self.kind, Looked):
             self._work = partial(self._look, self.kind, status)
         if self._work is not None:
-            self.looking = self._loop.create_task(self._work())
+            self.looking = spawn(self._work(), self._loop)
         self.renew()
         self.count(status)
 

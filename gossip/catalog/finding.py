@@ -14,6 +14,7 @@ from typing import Any
 
 import gossip
 from gossip._kept import Kept
+from gossip._tasks import spawn
 from gossip._text import printable
 from gossip.catalog.external import EXTERNAL, ExternalRecords, external_key
 from gossip.catalog.picking import DISTANCES_SECONDS, Lots, nearest
@@ -164,7 +165,7 @@ class Finding:
             partial(self._follow_records, state.shared, EXTERNAL),
             self._follow_suspects,
         )
-        self._tasks = [asyncio.create_task(self._until_closed(each)) for each in follow]
+        self._tasks = [spawn(self._until_closed(each)) for each in follow]
         return catalog
 
     async def _until_closed(self, follow: Callable[[], Awaitable[None]]) -> None:

@@ -14,6 +14,7 @@ from typing import Any, Self
 
 import gossip
 from gossip._closing import Closing
+from gossip._tasks import spawn
 from gossip._text import printable
 from gossip.catalog.alias import follow
 from gossip.catalog.checks import LOOKING_MAX, Running
@@ -101,7 +102,7 @@ class Services(Finding, Closing):
                 await self._restore(registration)
                 await asyncio.sleep(0)  # there can be thousands
             self._restoring = False
-            self._tasks.append(asyncio.create_task(self._stay(self._folder)))
+            self._tasks.append(spawn(self._stay(self._folder)))
         await self._readiness.wait()
         return self
 

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from gossip import BindError, ClosedError
+from gossip._tasks import spawn
 from gossip._text import printable
 from gossip.consensus.errors import EngineError
 from gossip.consensus.line import Fault, Line, LineEnded
@@ -86,7 +87,7 @@ class Engine:
         except BaseException:
             await self._stop()
             raise
-        self._watching = asyncio.create_task(self._watch())
+        self._watching = spawn(self._watch())
 
     async def _launch(self) -> None:
         ours, its = socket.socketpair()

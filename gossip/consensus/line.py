@@ -8,6 +8,8 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
+from gossip._tasks import spawn
+
 FRAME_MAX = 4 << 20
 
 News = Callable[[str, Any], None]
@@ -39,7 +41,7 @@ class Line:
 
     async def open(self, end: socket.socket) -> None:
         reader, self._writer = await asyncio.open_unix_connection(sock=end)
-        self._reading = asyncio.create_task(self._read(reader))
+        self._reading = spawn(self._read(reader))
 
     async def _read(self, reader: asyncio.StreamReader) -> None:
         try:

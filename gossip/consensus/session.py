@@ -15,6 +15,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from gossip import GossipError
+from gossip._tasks import spawn
 from gossip.consensus.requests import Requests, SessionEnded
 
 LIFE = 8.0
@@ -58,7 +59,7 @@ class Session:
         self._until = sent + LIFE - MARGIN
         if now() - sent > RENEW_EVERY:  # there was no leader: much of the time is over
             await self._renew()
-        self._tasks = [asyncio.create_task(self._keep()), asyncio.create_task(self._look())]
+        self._tasks = [spawn(self._keep()), spawn(self._look())]
 
     async def _renew(self) -> None:
         sent = now()

@@ -6,7 +6,7 @@ import asyncio
 import json
 import random
 import ssl
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from os import PathLike
@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from gossip._tasks import spawn
 from gossip._text import decode_text, one_line
 from gossip.errors import ConfigError, GossipError
 from gossip.mesh.errors import AgentError
@@ -136,9 +137,9 @@ class Agent:
                 self._notices.warn("lost", f"{error}; calls continue with the last known data")
             await asyncio.sleep(AGAIN_SECONDS * random.uniform(0.5, 1.5))
 
-    def keep(self, work: Awaitable[None]) -> None:
+    def keep(self, work: Coroutine[Any, Any, None]) -> None:
         """Runs a task until `close`."""
-        self._tasks.append(asyncio.ensure_future(work))
+        self._tasks.append(spawn(work))
 
     async def close(self) -> None:
         """Follows no answer any more."""

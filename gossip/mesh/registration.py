@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Any
 
 from gossip._io.addresses import is_here, is_unspecified, source_towards
+from gossip._tasks import spawn
 from gossip.members import Address
 from gossip.mesh.agent import Agent
 from gossip.mesh.errors import AgentError
@@ -57,7 +58,7 @@ class Registration:
 
     async def start(self) -> None:
         """Registers, and goes on reporting until `end`. Raises AgentError."""
-        self._tasks.append(asyncio.create_task(self._go_on(await self._report())))
+        self._tasks.append(spawn(self._go_on(await self._report())))
 
     async def end(self) -> None:
         """Deregisters."""

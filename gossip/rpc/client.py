@@ -16,6 +16,7 @@ from gossip import Coordinate
 from gossip._closing import Closing
 from gossip._io.resolve import lookup
 from gossip._patience import at_most
+from gossip._tasks import spawn
 from gossip.desk.reports import Checkup, Path, PoolMember, Why
 from gossip.errors import RequestError, StateError, TimeoutExpired
 from gossip.evidence import Fact, Problem
@@ -164,7 +165,7 @@ class Client(Closing):
                 start = _START if usual else f"start it with --rpc-addr {self.address}"
                 why = f"{why}; {start}"
             raise NoAgentError(f"no agent at {self.address}: {why}") from None
-        self._reading = asyncio.create_task(self._read(reader))
+        self._reading = spawn(self._read(reader))
         try:
             await self._call("handshake", Version=VERSION)
             if self._auth_key:

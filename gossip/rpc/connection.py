@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Protocol, get_args
 
 import gossip
+from gossip._tasks import spawn
 from gossip.events import kind_of
 from gossip.rpc import bounds
 from gossip.rpc.commands import Commands
@@ -180,7 +181,7 @@ class Connection:
         """Answers, and then sends records until there are no more."""
         await self._write(encode(answer(seq)))
         key = kind, seq
-        task = asyncio.create_task(self._send_all(seq, records))
+        task = spawn(self._send_all(seq, records))
         self._subscriptions[key] = task
 
         def forget(_: object) -> None:

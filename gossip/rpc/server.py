@@ -13,6 +13,7 @@ import gossip
 from gossip._closing import Closing
 from gossip._guard import place_to_serve
 from gossip._io.door import Door, streams
+from gossip._tasks import spawn
 from gossip.desk.desk import Desk
 from gossip.rpc import bounds
 from gossip.rpc.commands import Commands, Handlers
@@ -109,7 +110,7 @@ class Server(Closing):
     def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         connection = Connection(self, reader, writer)
-        task = self._connections[connection] = asyncio.create_task(connection.serve())
+        task = self._connections[connection] = spawn(connection.serve())
         task.add_done_callback(lambda _: self._gone(connection))
 
     def complain(self, text: str, *about: object) -> None:

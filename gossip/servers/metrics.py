@@ -13,6 +13,7 @@ from typing import Any, Self
 from gossip._closing import Closing
 from gossip._guard import objection, place_to_serve
 from gossip._io.door import Door, streams
+from gossip._tasks import spawn
 
 DEFAULT_PORT = 9746
 
@@ -48,7 +49,7 @@ class Server(Closing):
         return await self.start()
 
     def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        task = asyncio.create_task(self._answer(reader, writer))
+        task = spawn(self._answer(reader, writer))
         self._answering.add(task)
         task.add_done_callback(self._answering.discard)
 

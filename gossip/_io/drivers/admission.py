@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from gossip._io import bounds, green
 from gossip._patience import at_most
+from gossip._tasks import spawn
 from gossip._text import printable
 from gossip.config import AcceptMember
 from gossip.members import Member
@@ -39,7 +40,7 @@ class Admission:
 
     def ask(self, member: Member) -> None:
         """Returns at once; `answer` is called from the loop later."""
-        task = self._loop.create_task(self._ask(member))
+        task = spawn(self._ask(member), self._loop)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

@@ -105,6 +105,6 @@ class InternalQueries:
             self._layer.respond_internal(handle, payload)
 
     def _begin(self, change: Coroutine[None, None, None]) -> None:
-        task = self._host.loop.create_task(change)
+        task = self._host.tasks.start(change)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

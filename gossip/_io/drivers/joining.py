@@ -14,6 +14,7 @@ from gossip._io import bounds
 from gossip._io.reporting.misfits import explained, remedy
 from gossip._io.resolve import Seed, SeedError, parse_seed, resolve
 from gossip._patience import at_most
+from gossip._tasks import spawn
 from gossip.errors import GossipError, JoinError
 from gossip.members import Address, encode_name
 from gossip.reports import Contact, JoinReport, SeedReport
@@ -89,7 +90,7 @@ class Joiner:
             await asyncio.wait([attempt])
             raise
         if joined or not attempt.done():
-            return asyncio.create_task(self._finish(attempt, seeds, interval, pool))
+            return spawn(self._finish(attempt, seeds, interval, pool))
         report = attempt.result()
         if report.reached:
             return None
@@ -101,7 +102,7 @@ class Joiner:
         if report.failed:
             text = "%s: no seed answered; it starts alone, and tries them again every %g s:\n%s"
             _log.warning(text, self._node, interval, report)
-        return asyncio.create_task(self.keep_trying(seeds, interval, pool))
+        return spawn(self.keep_trying(seeds, interval, pool))
 
     async def _finish(
         self, attempt: asyncio.Task[JoinReport], seeds: Sequence[str], interval: float, pool: Pool

@@ -14,6 +14,7 @@ from typing import Protocol, TypeVar
 from gossip._core import Swim
 from gossip._io.handles.subscriptions import Hub
 from gossip._io.reporting.reporter import Reporter
+from gossip._tasks import Tasks
 from gossip._translate import (
     CoreEvent,
     MemberlistEvent,
@@ -41,6 +42,7 @@ class Host(Protocol):
     keyring: Keyring
     hub: Hub
     reporter: Reporter
+    tasks: Tasks
     name_lost: bool
 
     @property

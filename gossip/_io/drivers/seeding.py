@@ -65,7 +65,7 @@ class Seeding:
             work.append(joiner.keep_calling(seeds, config.heal_interval, config.heal_time, driver))
         if config.heal_interval and neighbour is not None:
             work.append(neighbour.watch(joiner, driver))
-        self._calling += map(asyncio.create_task, work)
+        self._calling += map(driver.tasks.start, work)
 
     def hurry(self) -> None:
         """The node is already being stopped: its start no longer waits for seeds."""

@@ -145,7 +145,7 @@ class SerfLayer(Layer[Query]):
             self.recorder.start(self._host.reporter)
             before, self._before = self._before, Replayed()
             self._remembers_others = not before.alive.keys() <= {self.name}
-            self._rejoining = self._host.loop.create_task(self._rejoin(before))
+            self._rejoining = self._host.tasks.start(self._rejoin(before))
 
     async def sync_state(
         self, expects_others: Callable[[], bool] = bool, timeout: float | None = None
@@ -397,7 +397,7 @@ class SerfLayer(Layer[Query]):
         if decode_name(name) != self.name or not self.config.enable_name_conflict_resolution:
             return
         if self.voting is None or self.voting.done():
-            self.voting = self._host.loop.create_task(self._vote())
+            self.voting = self._host.tasks.start(self._vote())
 
     async def _vote(self) -> None:
         """Asks the others who has this node's name; closes the node if it is not this one."""

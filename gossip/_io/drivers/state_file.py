@@ -270,7 +270,7 @@ class StateFile:
         return True
 
     def start(self) -> None:
-        self._task = self._host.loop.create_task(self._keep())
+        self._task = self._host.tasks.start(self._keep())
 
     async def _keep(self) -> None:
         while True:

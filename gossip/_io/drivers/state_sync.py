@@ -52,7 +52,7 @@ class StateSync:
         if driver.closed:
             return
         self.ready = False
-        self._task = task = driver.loop.create_task(sync())
+        self._task = task = driver.tasks.start(sync())
         if is_cut_off():
             return
         seconds = bounds.STATE_SYNC_SECONDS

@@ -19,6 +19,7 @@ from typing import Any, Protocol, assert_never, cast
 
 from gossip._io import bounds, forks
 from gossip._io.listener import USED_UP, Listener
+from gossip._tasks import spawn
 from gossip._translate import StreamCommand
 
 
@@ -242,7 +243,7 @@ class Streams:
         """Carries out a command of the core."""
         match command:
             case ("open", stream, ip, port):
-                task = self.loop.create_task(self._dial(stream, ip, port))
+                task = spawn(self._dial(stream, ip, port), self.loop)
                 self._dialling[stream] = task
                 # Not done in the task itself: a task that is cancelled before its first step never
                 # runs.

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 import gossip
+from gossip._tasks import spawn
 
 Heard = Callable[["DemoNode", gossip.Event], None]
 
@@ -35,7 +36,7 @@ class DemoNode:
     async def start(self) -> None:
         await self.node.start()
         self.address = str(self.node.address)
-        self._reader = asyncio.create_task(self._read(self.node.events()))
+        self._reader = spawn(self._read(self.node.events()))
 
     async def stop(self, condition: str) -> None:
         """Closes the sockets; whether it said goodbye before is the caller's business."""

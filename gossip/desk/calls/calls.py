@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import NamedTuple
 
 import gossip
+from gossip._tasks import spawn
 from gossip._tls.names import Name
 from gossip._tls.rules import decisive
 from gossip._tls.signer import Signer
@@ -118,7 +119,7 @@ class Calls:
         shared, state = self._node.state.shared, self._node.state
         followed = (shared, INTENTION), (shared, CHANGED), (shared, SIGNED), (state, POLICY)
         works = [self._look(), *(self._follow(*each) for each in followed)]
-        tasks = [asyncio.create_task(each) for each in works]
+        tasks = [spawn(each) for each in works]
         try:
             yield
         finally:

@@ -15,6 +15,7 @@ from gossip._closing import Closing
 from gossip._dns import key_of
 from gossip._guard import place_to_serve
 from gossip._io.door import Door, not_bound, streams
+from gossip._tasks import spawn
 from gossip.catalog import Catalog, Services
 from gossip.servers.dns import wire
 from gossip.servers.dns.answers import Known, View, answer, datacenter_in, topic_of
@@ -253,14 +254,14 @@ class Server(Closing):
         if len(self._forwarded) >= FORWARDED_MAX:
             datagrams.sendto(self._counted(reply), client)
             return
-        task = asyncio.create_task(send())
+        task = spawn(send())
         self._forwarded.add(task)
         task.add_done_callback(self._forwarded.discard)
 
     # Connections.
 
     def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        task = asyncio.create_task(self._serve(reader, writer))
+        task = spawn(self._serve(reader, writer))
         self._connections.add(task)
         task.add_done_callback(self._connections.discard)
 

@@ -13,6 +13,7 @@ from aiohttp import web
 
 import gossip
 from gossip._plain import plain
+from gossip._tasks import spawn
 from gossip.catalog import ANYTHING
 from gossip.servers.http.board import Board
 from gossip.servers.http.news import FOLLOWED, News
@@ -63,7 +64,7 @@ class Page:
 
     def start(self) -> None:
         follow = self._follow_members(), self._follow_services()
-        self._tasks = [asyncio.create_task(each) for each in follow]
+        self._tasks = [spawn(each) for each in follow]
 
     async def close(self) -> None:
         """Ends all streams."""

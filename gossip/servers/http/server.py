@@ -12,6 +12,7 @@ from typing import Self
 import gossip
 from gossip._closing import Closing
 from gossip._guard import place_to_serve
+from gossip._tasks import spawn
 from gossip.catalog import Services
 from gossip.consensus import Group
 from gossip.desk.calls.calls import Calls
@@ -174,9 +175,9 @@ class Server(Closing):
             self.api.answer, "HTTP", self._bind, self.tls, self.api.at_once
         )
         self.page.start()
-        self._following = [asyncio.create_task(self._events.follow())]
+        self._following = [spawn(self._events.follow())]
         if self._elsewhere is not None and not self.calls.policy.foreign:
-            self._following.append(asyncio.create_task(roots.follow(self.calls, self._elsewhere)))
+            self._following.append(spawn(roots.follow(self.calls, self._elsewhere)))
         if self._has_own_calls:
             await self._until.enter_async_context(self.calls.running())
         return self

@@ -17,6 +17,7 @@ from yarl import URL
 
 import gossip
 from gossip._closing import Closing
+from gossip._tasks import spawn
 from gossip.catalog.records import GATEWAY
 from gossip.servers.http.reading import Refusal
 
@@ -174,7 +175,7 @@ class Elsewhere(Closing):
 
     async def _sent(self, address: gossip.Address, question: Question) -> Told:
         if self._following is None:
-            self._following = asyncio.create_task(self._follow())
+            self._following = spawn(self._follow())
         target = question.target
         url = URL.build(
             scheme="https" if self._tls else "http",

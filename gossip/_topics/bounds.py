@@ -44,4 +44,5 @@ REDIAL_FULL_SECONDS: Final = 30.0
 """The longest pause between two calls to a member, and the pause if one side had no room."""
 
 UNREACHED_SECONDS: Final = 30.0
-"""How long calls to a member that is up may fail until the log says so."""
+"""How long calls to a member that is up may fail until the log says so, and how often its
+listeners and the log are reminded."""

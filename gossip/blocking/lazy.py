@@ -58,8 +58,14 @@ class Running(Generic[State]):
 
     def wait(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: object) -> T:
         """Like `call`, but blocks. Unlike a blocking node, it does so on an event loop, too."""
+
+        async def run() -> T:
+            result = await work(*arguments)
+            await asyncio.sleep(0)  # sockets are written now; the caller may `os._exit` next
+            return result
+
         assert isinstance(self.handle, Node)
-        return self.handle._portal.wait(None, lambda: work(*arguments), "a call", on_any_loop=True)
+        return self.handle._portal.wait(None, run, "a call", on_any_loop=True)
 
     def soon(self, function: Callable[..., object], *arguments: object) -> None:
         """Calls a function on the node's loop, unless that loop has ended."""

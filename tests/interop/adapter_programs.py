@@ -7,7 +7,7 @@ import json
 import os
 import sys
 
-SETTINGS = {"bind": "127.0.0.1:0", "seeds": sys.argv[2:], "silence_timeout": 0}
+SETTINGS = {"bind": "127.0.0.1:0", "silence_timeout": 0}
 SECONDS_MAX = 30
 
 
@@ -74,4 +74,5 @@ def echoes():
 
 
 if __name__ == "__main__":
+    SETTINGS["seeds"] = sys.argv[2:]
     globals()[sys.argv[1]]()

@@ -11,17 +11,17 @@ import pytest
 
 import gossip
 from gossip.contrib.channels import GossipChannelLayer
+from tests.interop import adapter_programs
 from tests.interop.test_upgrade import RELEASED, THIRD
 from tests.io.processes import need
 
-PROGRAMS = Path(__file__).with_name("adapter_programs.py")
 SETTINGS = {"bind": "127.0.0.1:0", "silence_timeout": 0}
 SECONDS_MAX = 50
 
 
 async def run(program, seed, site=Path(gossip.__file__).parents[1]):
     """Returns the output and the log of a program that has ended well."""
-    command = sys.executable, PROGRAMS, program, str(seed.address)
+    command = sys.executable, adapter_programs.__file__, program, str(seed.address)
     environment = os.environ | {"PYTHONPATH": str(site)}
     child = await asyncio.create_subprocess_exec(
         *command, env=environment, stdout=PIPE, stderr=PIPE

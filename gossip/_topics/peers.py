@@ -160,7 +160,6 @@ class Peers:
                 self._keep_calling(member.name)
                 self._accept_callers()
         if isinstance(event, MemberFailed | MemberLeft):
-            self._drop_if_gone(event.member.name)
             if isinstance(event, MemberFailed) and event.cause == "crashed":
                 self._gaps.crashed(event.member.name)
             self._gaps.check(self._status_of)

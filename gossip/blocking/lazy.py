@@ -21,7 +21,7 @@ from gossip._io import green
 from gossip._io.simulated import Simulated
 from gossip._tasks import spawn
 from gossip.blocking.node import Node
-from gossip.errors import ClosedError
+from gossip.errors import ClosedError, GossipError
 
 T = TypeVar("T")
 State = TypeVar("State")
@@ -106,7 +106,10 @@ class LazyNode(Generic[State]):
         """Leaves the pool, unless the node is the program's."""
         if not self.used:
             return
-        running = await self.open()
+        try:
+            running = await self.open()
+        except GossipError:
+            return  # the call that started the node has the error
         if isinstance(running.handle, Node):
             await asyncio.to_thread(self.close_blocking)
         elif self._starts.pop(os.getpid(), None) and running.handle is not self._source:

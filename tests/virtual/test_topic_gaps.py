@@ -142,6 +142,20 @@ async def test_a_sender_that_is_replaced_during_a_partition_leaves_a_gap(world, 
         await world.until(lambda: not pool.lost_silently(), within=10)
 
 
+@gossip.sim.test(seeds=1)
+async def test_a_listener_that_started_during_a_partition_is_told_when_that_heals(world):
+    pool = Pool(world)
+    sender, quiet, host = await pool.start(["w0", "w1", "w2"])
+    world.partition([sender, quiet], [host])
+    await pool.restart(host)
+    await asyncio.sleep(30)
+    pool.publish(sender.node)
+    await world.stop(sender)
+    assert not pool.listeners["w2"].last_gap
+    world.heal()
+    await world.until(lambda: pool.listeners["w2"].last_gap)
+
+
 @pytest.mark.parametrize("fault", ["partition", "stall"])
 @gossip.sim.test(seeds=2)
 async def test_a_script_that_comes_and_goes_unseen_leaves_a_gap(world, fault):

@@ -10,9 +10,6 @@ fork, in each worker. gunicorn with `--preload` does not: the node would be the 
 say so to every request; start it in a hook then, as flask_gunicorn.py does.
 """
 
-import atexit
-import contextlib
-
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
 from django.http import HttpRequest, JsonResponse
@@ -35,6 +32,4 @@ urlpatterns = [path("members", members)]
 
 # From here on, what stands in wsgi.py.
 application = get_wsgi_application()
-pool = contextlib.ExitStack()
-node = pool.enter_context(gossip.blocking.Node())
-atexit.register(pool.close)  # leaves the pool when the worker exits
+node = gossip.blocking.Node().start()  # it leaves the pool when the worker exits

@@ -10,9 +10,9 @@ Where there are no such sockets or no /proc, no node is listed.
 
 from __future__ import annotations
 
-import hashlib
 import re
 import socket
+import zlib
 from pathlib import Path
 
 from gossip._io import bounds
@@ -77,4 +77,4 @@ def _entries(bind_port: int) -> list[tuple[str, str, int]]:
 
 def _digest(label: str) -> str:
     """A label can be longer than the name of a socket."""
-    return hashlib.sha256(label.encode()).hexdigest()[:16]
+    return f"{zlib.crc32(label.encode()):08x}"

@@ -181,11 +181,12 @@ def test_the_program_of_the_page_hears_its_own_topic(pool: Pool) -> None:
 def test_each_worker_of_uwsgi_is_a_member(pool: Pool) -> None:
     options = ("--master", "--lazy-apps", "--enable-threads", "--die-on-term", "--workers", "2")
     server = ("--http-socket", "127.0.0.1:0", *options, "--module", "django_pool")
+    server += ("--hook-accepting", "print:worker accepts")
     with pool.program("-c", "import pyuwsgi; pyuwsgi.run()", *server) as uwsgi:
         assert uwsgi.stdout is not None
-        ready = (line for line in uwsgi.stdout if line.startswith("WSGI app 0 "))
+        ready = (line for line in uwsgi.stdout if line == "worker accepts\n")
         assert next(ready)
-        assert next(ready)  # before that, a signal ends the loading
+        assert next(ready)  # before that, uWSGI loses a signal
         names = pool.joined(2)
         end(uwsgi)
         assert pool.left(2) == names

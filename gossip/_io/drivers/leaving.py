@@ -14,6 +14,7 @@ import asyncio
 from collections.abc import Container, Iterable
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
 from gossip._io import bounds
 from gossip._io.drivers.driver import Driver
@@ -46,7 +47,7 @@ class Leave:
             return
         gossip = self._driver.ask(self._serf.leave)
         self._driver.ask(self._driver.core.leave)  # at once, and not after the intent has spread
-        telling = asyncio.ensure_future(self._tell_all())
+        telling: asyncio.Future[Any] = asyncio.ensure_future(self._tell_all())
         try:
             await asyncio.wait([gossip, telling], return_when=asyncio.FIRST_COMPLETED)
             if not (telling.done() and telling.result()):

@@ -19,7 +19,7 @@ from gossip._io import bounds
 from gossip._io.addresses import is_loopback
 from gossip._io.calling import call
 from gossip._io.drivers.driver import Driver
-from gossip._io.drivers.joining import Joiner
+from gossip._io.drivers.joining import NO_NODE_NAME, Joiner
 from gossip._io.drivers.machine import Machine
 from gossip._io.drivers.sockets import open_sockets
 from gossip._io.holder import holder_of, started_again
@@ -146,7 +146,7 @@ class Neighbour:
             again = started_again(self._place, os.environ)
             if again is not None:
                 _log.warning("%s: %s", driver.name, again)
-        elif is_lasting(self._error):
+        elif is_lasting(self._error) or self._error == NO_NODE_NAME:
             raise self._stranger(f"a process that cannot be joined: {self._error}")
         elif await self._is_no_node(driver):
             why = "it listens for TCP but not for UDP: is this the port of a gossip node?"

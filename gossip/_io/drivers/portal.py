@@ -378,7 +378,7 @@ def check_place(name: str) -> None:
     """Raises unless this thread may block: it may not on an event loop, or in a signal handler."""
     loop, me = asyncio._get_running_loop(), threading.get_ident()
     # Under gevent, each greenlet also sees the loop that another greenlet runs.
-    if loop is not None and getattr(loop, "_thread_id", me) == me:
+    if loop is not None and getattr(loop, "_thread_id", None) in (None, me):
         raise WrongLoopError(
             f"node {name} was called on an event loop, which it would block: use gossip.Node "
             "there, or await asyncio.to_thread(...)"

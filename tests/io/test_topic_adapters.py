@@ -16,7 +16,6 @@ import gossip.blocking
 from gossip._topics import bounds
 
 from .nodes import SECONDS_MAX, SERF, blocking_node, serf_node
-from .processes import need
 
 SETTINGS = SERF | {"silence_timeout": 0}  # a busy machine makes no member silent
 
@@ -27,7 +26,6 @@ def _patient(monkeypatch):
 
 
 def layer(name, **settings):
-    need("channels")
     from gossip.contrib.channels import GossipChannelLayer
 
     return GossipChannelLayer(name=name, **SETTINGS | settings)
@@ -92,7 +90,6 @@ async def test_a_layer_whose_node_cannot_start_says_why_and_tries_again():
 
 
 def test_a_script_emits_to_a_server_on_threads():
-    need("socketio")
     import socketio
 
     from gossip.contrib.socketio import GossipManager
@@ -117,7 +114,6 @@ def test_a_script_emits_to_a_server_on_threads():
 
 @pytest.mark.parametrize("write_only", [True, False])
 def test_emitters_work_from_any_event_loop(write_only):
-    need("socketio")
     from gossip.contrib.socketio import AsyncGossipManager, GossipManager
 
     async def emit_without_await(manager, number):
@@ -136,7 +132,6 @@ def test_emitters_work_from_any_event_loop(write_only):
 
 
 def test_an_emitter_that_is_garbage_leaves_the_pool():
-    need("socketio")
     from gossip.contrib.socketio import GossipManager
 
     with blocking_node("web", topics=True, **SETTINGS) as node:

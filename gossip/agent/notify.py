@@ -17,7 +17,7 @@ def notify(*states: str) -> None:
         return
     address = "\0" + path[1:] if path.startswith("@") else path
     try:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as out:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as out:
             out.sendto("\n".join(states).encode(), address)
     except OSError as error:
         _log.warning("cannot notify systemd of %s: %s", states[0], error.strerror)

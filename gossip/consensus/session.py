@@ -23,6 +23,9 @@ RENEW_EVERY = 1.0
 LOOK_EVERY = 0.4  # how soon a machine that slept notices that its time is over
 FAREWELL_SECONDS = 0.7
 
+# On macOS, unlike on Linux, CLOCK_MONOTONIC goes on during sleep. `time.monotonic` does on neither.
+_CLOCK: int = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+
 
 class Holder(Protocol):
     def lose(self, why: str) -> None: ...
@@ -30,7 +33,7 @@ class Holder(Protocol):
 
 def now() -> float:
     """Goes on while the machine sleeps."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
+    return time.clock_gettime(_CLOCK)
 
 
 class Session:

@@ -47,8 +47,8 @@ class Users:
             owner = owner_of(sock.getpeername(), sock.getsockname())
         if owner is None:
             return (
-                "its user is unknown, because it closed at once or is not on this machine; see "
-                "--user '*'"
+                "its user is unknown, because it closed at once or is not on this machine, or this "
+                "system is not Linux; see --user '*'"
             )
         if owner.user in self._numbers:
             return ""

@@ -11,7 +11,6 @@ import asyncio
 import difflib
 import logging
 import os
-import select
 import threading
 import time
 from collections.abc import Callable
@@ -29,7 +28,7 @@ from gossip._io.drivers.admission import Admission
 from gossip._io.drivers.layer import UpperLayer
 from gossip._io.drivers.pulse import Pulse
 from gossip._io.drivers.requests import Requests
-from gossip._io.drivers.sockets import Sockets, open_sockets, polled
+from gossip._io.drivers.sockets import Sockets, open_sockets, watch
 from gossip._io.drivers.streams import Guest, Streams
 from gossip._io.drivers.whereabouts import Whereabouts
 from gossip._io.files import on_disk
@@ -121,8 +120,8 @@ class Driver:
         self._trace: Trace | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_deadline = NEVER
-        self._packets: select.epoll | None = None
-        self._room: select.epoll | None = None
+        self._unwatch_reads: Callable[[], object] | None = None
+        self._unwatch_writes: Callable[[], object] | None = None
         self._reading_on = False
         self._going_on = False
         self._finishing = False
@@ -219,10 +218,9 @@ class Driver:
         )
 
     def _stop_writing(self) -> None:
-        if self._room is not None:
-            self.loop.remove_reader(self._room.fileno())
-            self._room.close()
-            self._room = None
+        if self._unwatch_writes is not None:
+            self._unwatch_writes()
+            self._unwatch_writes = None
 
     def _copy_packets_to(self, trace: Trace) -> None:
         self.endpoint.trace(trace.descriptor())
@@ -233,13 +231,11 @@ class Driver:
 
     def _open_packets(self) -> None:
         """Begins to pass packets to the core."""
-        self._packets = polled(self.sockets.udp, select.EPOLLIN)
-        self.loop.add_reader(self._packets.fileno(), self._on_readable)
+        self._unwatch_reads = watch(self.loop, self.sockets.udp, self._on_readable)
 
     def _close_packets(self) -> None:
-        if self._packets is not None:
-            self.loop.remove_reader(self._packets.fileno())
-            self._packets.close()
+        if self._unwatch_reads is not None:
+            self._unwatch_reads()
         if self._timer is not None:
             self._timer.cancel()
 
@@ -432,9 +428,9 @@ class Driver:
                 self._tell()
             finally:
                 self._finishing = False
-        if flags & BLOCKED and self._room is None:
-            self._room = polled(self.sockets.udp, select.EPOLLOUT)
-            self.loop.add_reader(self._room.fileno(), self._on_writable)
+        if flags & BLOCKED and self._unwatch_writes is None:
+            udp = self.sockets.udp
+            self._unwatch_writes = watch(self.loop, udp, self._on_writable, writing=True)
         if flags & UNDONE and not self._reading_on:
             self._reading_on = True
             self.loop.call_soon(self._read_on)

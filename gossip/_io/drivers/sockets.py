@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import ipaddress
 import os
 import select
 import socket
 import struct
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 from gossip._io import bounds
 from gossip._udp import keep_from_children
@@ -72,14 +75,30 @@ def open_sockets(bind: Address) -> Sockets:
     raise AssertionError("the last attempt returns or raises")
 
 
-def polled(udp: socket.socket, events: int) -> select.epoll:
-    """A descriptor that is readable while the socket has these events, or an error that came back.
+def watch(
+    loop: asyncio.AbstractEventLoop,
+    udp: socket.socket,
+    ready: Callable[[], None],
+    *,
+    writing: bool = False,
+) -> Callable[[], object]:
+    """Calls `ready` while the socket can be read, or written. Returns a function that stops that.
 
-    uvloop stops polling a descriptor that has an error; refused packets are such errors.
+    Linux reports a refused packet as an error of the socket, and uvloop stops polling a descriptor
+    that has an error. So there the loop polls an epoll set that contains the socket.
     """
+    if not hasattr(select, "epoll"):
+        (loop.add_writer if writing else loop.add_reader)(udp.fileno(), ready)
+        return partial(loop.remove_writer if writing else loop.remove_reader, udp.fileno())
     poll = select.epoll()
-    poll.register(udp, events)
-    return poll
+    poll.register(udp, select.EPOLLOUT if writing else select.EPOLLIN)
+    loop.add_reader(poll.fileno(), ready)
+
+    def stop() -> None:
+        loop.remove_reader(poll.fileno())
+        poll.close()
+
+    return stop
 
 
 def _bound(address: Address, kind: socket.SocketKind) -> socket.socket:

@@ -49,7 +49,7 @@ cdef extern from "<time.h>" nogil:      # posix.time names <sys/time.h>, which n
     cdef struct timespec:
         long tv_sec
         long tv_nsec
-    int CLOCK_MONOTONIC, CLOCK_REALTIME
+    int CLOCK_REALTIME
     int clock_gettime(int clock, timespec* now)
 
 cdef extern from "<sys/socket.h>" nogil:
@@ -81,7 +81,7 @@ cdef extern from "<netinet/in.h>" nogil:
     uint16_t ntohs(uint16_t)
 
 cdef extern from "system.h" nogil:
-    int GOSSIP_KEEPS_ERRORS
+    int GOSSIP_CLOCK, GOSSIP_KEEPS_ERRORS
     bint gossip_keep_errors(int fd, bint ipv6)
     int gossip_next_error(int fd, sockaddr_in6* peer)
 
@@ -136,7 +136,7 @@ cdef int64_t clock_ns(int clock) noexcept nogil:
 
 
 cdef int64_t monotonic_ns() noexcept nogil:
-    return clock_ns(CLOCK_MONOTONIC)
+    return clock_ns(GOSSIP_CLOCK)
 
 
 cdef void address_in(const sockaddr_in6* name, addr_t* peer) noexcept nogil:

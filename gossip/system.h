@@ -18,6 +18,14 @@
 #include <time.h>
 #include <unistd.h>
 
+/* The clock of Python's time.monotonic: the core gets its time from Python and from C. On macOS,
+   CLOCK_MONOTONIC is ahead of that clock by all the time that the machine has slept. */
+#ifdef __APPLE__
+#define GOSSIP_CLOCK CLOCK_UPTIME_RAW
+#else
+#define GOSSIP_CLOCK CLOCK_MONOTONIC
+#endif
+
 /* A descriptor that one thread makes readable and another waits for. */
 typedef struct {
     int hear, ring;

@@ -1,0 +1,39 @@
+"""An agent checks every key of `--service-key-file`, since each of them can sign."""
+
+from __future__ import annotations
+
+import pytest
+
+import gossip
+from gossip.agent.parts import Context
+from gossip.agent.settings import Own
+from gossip.agent.table import BESIDE, apply, made, running
+
+from ..catalog.nodes import node
+from .signing import NEXT, POOL, ROOTS, SERVICE, secret
+from .test_elsewhere import LOOPBACK, Agent
+
+WORDS = b"x" * 32
+
+
+@pytest.mark.parametrize(
+    ("keys", "why"),
+    [
+        pytest.param((SERVICE, POOL), "a key of the pool", id="the pool's primary key"),
+        pytest.param((NEXT,), "a key of the pool", id="the pool's second key"),
+        pytest.param((SERVICE, WORDS), "looks like words", id="words"),
+    ],
+)
+async def test_a_weak_key_is_refused_at_the_start_and_at_a_reload(tmp_path, caplog, keys, why):
+    own = Own(http=LOOPBACK, service_key_file=secret(tmp_path, "key", SERVICE))
+    async with node("a", key_file=secret(tmp_path, "pool", POOL, NEXT)) as member:
+        context = Context(member, own)
+        a, parts = Agent(context), made(BESIDE, context)
+        async with running(parts):
+            roots = (await a.ask(ROOTS)).json
+            secret(tmp_path, "key", *keys)
+            await apply(parts, context)
+            assert why in caplog.text
+            assert (await a.ask(ROOTS)).json == roots
+        with pytest.raises(gossip.ConfigError, match=why):
+            made(BESIDE, Context(member, own))

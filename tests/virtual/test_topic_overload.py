@@ -1,0 +1,53 @@
+"""`on_gap` when a sender stays ahead of its connection, and when it sends only large messages."""
+
+import asyncio
+
+import pytest
+
+import gossip
+import gossip.sim
+from gossip._topics import bounds
+from tests.virtual.test_topics import MIB, Log, pool
+
+
+@pytest.mark.parametrize("busy", ["news", "other"])
+@gossip.sim.test(seeds=1)
+async def test_a_gap_is_reported_while_the_backlog_lasts(world, busy, monkeypatch):
+    monkeypatch.setattr(bounds, "MEMBER_BYTES", 2 * MIB)
+    (sender,), _ = await pool(world, "sender")
+    log, data = Log(), bytes(bounds.PIECE_BYTES // 2)
+
+    def publish_until_one_is_dropped(topic):
+        dropped = sender.node.stats().serf["topic_dropped_for_member"]
+        while sender.node.stats().serf["topic_dropped_for_member"] == dropped:
+            sender.node.topic(topic).publish(data)
+
+    async with (
+        gossip.Node("listener", topics=True) as node,
+        node.topic("news", on_gap=log.gap),
+        node.topic("other"),
+    ):
+        world.network(delay=(0.05, 0.05))
+        publish_until_one_is_dropped(busy)
+        publish_until_one_is_dropped("news")
+        await world.until(lambda: publish_until_one_is_dropped(busy) or log.gaps, within=5)
+
+
+@pytest.mark.parametrize(
+    ("end", "arrived", "is_gap"),
+    [("crash", True, True), ("kill", True, True), ("crash", False, True), ("stop", True, False)],
+)
+@gossip.sim.test(seeds=1)
+async def test_the_end_of_a_sender_of_large_messages_is_a_gap_unless_it_leaves(
+    world, end, arrived, is_gap
+):
+    (sender, _), (_, log) = await pool(world, "sender", "listener")
+    world.network(delay=(0.01, 0.01))
+    sender.node.topic("news").publish(bytes(4 * MIB))
+    await asyncio.sleep(5 if arrived else 0.015)
+    if end == "stop":
+        await world.stop(sender)
+    else:
+        getattr(world, end)(sender)
+    await asyncio.sleep(60)
+    assert (len(log.heard), bool(log.gaps)) == (arrived, is_gap)

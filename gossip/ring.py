@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import time
 from array import array
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
@@ -12,9 +13,13 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeAlias, TypeVar, 
 
 from xxhash import xxh3_64_intdigest
 
+from gossip._checks import check_exact
 from gossip._core import heaviest, uncount
 from gossip._io import bounds
 from gossip._io.copies import KeptForThreads, Version
+from gossip._io.reporting.outside import is_agent
+from gossip._io.reporting.reporter import listed
+from gossip._text import printable
 from gossip.errors import ArgumentError, ClosedError, UnknownMemberError, WrongTypeError
 from gossip.events import (
     Event,
@@ -44,6 +49,8 @@ Where: TypeAlias = Mapping[str, str] | Callable[[Member], bool]
 KEPT_KEY_BYTES_MAX = 512
 """The owners of longer keys are not kept: the keys would take too much memory."""
 
+_log = logging.getLogger("gossip")
+
 _LIVING = (Status.ALIVE, Status.SUSPECT, Status.LEAVING)
 _MOVES = (MemberJoined, MemberUpdated, MemberLeft, MemberFailed, MemberReaped)
 
@@ -69,7 +76,7 @@ class RingChanged:
 class Ring(Generic[N]):
     """Tells which living member owns a key, by rendezvous hashing.
 
-        ring = gossip.Ring(node, where={"role": "cache"})
+        ring = gossip.Ring(node, role="cache")
         ring.owner("user:42")                     # the Member
         ring.replicas("user:42", 3)               # the owner, and two more
         async for change in ring.changes():
@@ -90,13 +97,20 @@ class Ring(Generic[N]):
         node: a node of `gossip` or `gossip.blocking`, started or not. Make one ring and keep it.
         where: only members with these tags, or those for which this function of a `Member` returns
             True. The members of a `Memberlist` have no tags, so there it must be a function.
+        **tags: only members with these tags, as in `Node.alive`. A ring with neither `where` nor
+            tags has all members, agents too, and logs one warning if it has agents and programs.
     """
 
-    def __init__(self, node: N, *, where: Where | None = None) -> None:
+    def __init__(self, node: N, *, where: Where | None = None, **tags: str) -> None:
         inner = node if isinstance(node, Memberlist) else getattr(node, "_node", None)
         if not isinstance(inner, Memberlist):
             raise WrongTypeError(f"a ring needs a node, such as a gossip.Node, not {node!r}")
-        self._where = _checked(where, tags=isinstance(inner, Node))
+        check_exact(tags)
+        chosen, tagged = (
+            _checked(each, tags=isinstance(inner, Node)) for each in (where, tags or None)
+        )
+        self._where: Callable[[Member], bool] = lambda member: tagged(member) and chosen(member)
+        self._warns = where is None and not tags
         self._node: Memberlist | blocking.Memberlist = node
         self._inner = inner
         self._living = _Living(inner)
@@ -238,7 +252,20 @@ class Ring(Generic[N]):
             raise ClosedError(f"node {self._node.name} is closed")
         if places.version != living.version:
             places = self._places = living.places(self._where)
+            if self._warns:
+                self._warn_if_mixed(places.members)
         return places
+
+    def _warn_if_mixed(self, members: Sequence[Member]) -> None:
+        """An agent runs none of the program's code, so the keys that it owns are not served."""
+        agents = [one.name for one in members if is_agent(one)]
+        if 0 < len(agents) < len(members):
+            self._warns = False
+            text = (
+                "%s: a ring has agents beside programs, and they own keys too: %s. Give the "
+                "programs a tag, and choose them with Ring(node, role=...) or where="
+            )
+            _log.warning(text, self._node.name, printable(listed(agents)))
 
     def _owner(self, key: bytes) -> Member:
         places = self._now()
@@ -253,7 +280,7 @@ class Ring(Generic[N]):
     def _nobody(self) -> Member:
         raise UnknownMemberError(
             f"the ring of node {self._node.name} is empty: the node is not started, or no living "
-            "member matches `where`"
+            "member matches `where` and the tags"
         )
 
     def __repr__(self) -> str:

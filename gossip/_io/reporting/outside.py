@@ -29,6 +29,8 @@ _PIECE = 65536
 _ANSWER_MAX = 1 << 26
 _SERF_SINCE = 2
 """The lowest delegate version of a Serf member; a bare memberlist member has 0."""
+_AGENT_VERSION = 5
+"""The delegate version of `gossip agent` and `serf agent`; Serf's library and a `Node` have 4."""
 
 
 async def ask(
@@ -124,6 +126,11 @@ async def _pool_of(seed: str, port: int, keys: Sequence[bytes], label: str) -> l
 def is_bare(member: Member) -> bool:
     """Whether it is a member without Serf's layer, as a `gossip.Memberlist`."""
     return member.versions[5] < _SERF_SINCE
+
+
+def is_agent(member: Member) -> bool:
+    """Whether it is an agent and not a program, as far as the default versions tell."""
+    return member.versions[5] == _AGENT_VERSION
 
 
 def _member(node: dict[str, Any]) -> Member:

@@ -12,10 +12,10 @@ from importlib import import_module
 
 # The names that typeshed gives to Linux and not to macOS, without exotic protocols and devices.
 _OS = """
-    (EFD|GRND|MFD|POSIX_FADV|RWF|SPLICE|TFD|CLONE)_.* O_(DIRECT|LARGEFILE|NOATIME|PATH|RSYNC|TMPFILE)
+    (EFD|GRND|MFD|POSIX_FADV|RWF|SPLICE|TFD)_.* O_(DIRECT|LARGEFILE|NOATIME|PATH|RSYNC|TMPFILE)
     P_PIDFD copy_file_range eventfd.* fdatasync getrandom [gs]etres[gu]id .*xattr memfd_create
     pidfd_open pipe2 posix_fadvise posix_fallocate sched_[gs]et(affinity|param|scheduler) setns
-    splice timerfd_.* unshare waitid
+    splice timerfd_.* unshare CLONE_.* waitid
 """
 _MISSING = {
     "posix": _OS,

@@ -11,9 +11,10 @@ import click
 from gossip._io.reporting.outside import pool_at
 from gossip._text import counted
 from gossip.cli import options
-from gossip.cli.asking import ask, duration, milliseconds, pairs, pattern
+from gossip.cli.asking import duration, milliseconds, pairs, pattern
+from gossip.cli.local import LocalPool, ask_agent_or_node
 from gossip.cli.output import Output, output
-from gossip.cli.seeds import at_seed, need_seed
+from gossip.cli.seeds import at_seed
 from gossip.desk.reports import row_of, shown_status
 from gossip.errors import RequestError
 from gossip.members import Member
@@ -55,7 +56,8 @@ def command(
       gossip members --status failed --tag role=db --name 'db-.*'
       gossip members --seed 10.0.0.5 --key-file gossip.key
 
-    --key-file and --label apply only to --seed.
+    Without an agent, a node of this machine is asked. --key-file and --label apply to that node,
+    and to --seed.
     """
     named = pattern(name) if name else None
     tags = {each: pattern(text) for each, text in pairs(tag).items()}
@@ -63,11 +65,14 @@ def command(
     async def work(client: Client) -> tuple[list[PoolMember], bool]:
         return await client.pool(), await client.version() is not None
 
-    if seed is None:
-        need_seed(key_file, label)
-        pool, ours = ask(rpc, work)
+    ours, whole = False, True
+    if seed is not None:
+        pool = [PoolMember(each) for each in members_at(seed, key_file, label)]
+    elif isinstance(answer := ask_agent_or_node(rpc, work, key_file, label), LocalPool):
+        pool = [PoolMember(each) for each in answer.members]
     else:
-        pool, ours = [PoolMember(each) for each in members_at(seed, key_file, label)], False
+        pool, ours = answer
+        whole = ours
     found = [
         row
         for row in pool
@@ -80,7 +85,7 @@ def command(
         out.json({"members": [row_of(row) for row in found]})
         return
     show(found, out, ours=ours)
-    out.summary(summary(found, whole=ours or seed is not None))
+    out.summary(summary(found, whole=whole))
 
 
 def members_at(seed: str, key_file: str | None, label: str) -> list[Member]:

@@ -17,10 +17,12 @@ from gossip.members import DEFAULT_PORT, Address
 T = TypeVar("T")
 
 
-def need_seed(key_file: str | None, label: str) -> None:
-    """Refuses the options that belong to `--seed` where it is not given."""
-    if key_file or label:
-        raise click.UsageError("--key-file and --label are for --seed; the agent has its own")
+def keys_and_label(key_file: str | None, label: str) -> tuple[tuple[bytes, ...], str]:
+    """From the options, or else from the environment, as a node finds them. Raises ConfigError."""
+    label = label or os.environ.get("GOSSIP_LABEL", "").strip()
+    # An address that needs no key: there may be none.
+    config = Config(key_file=key_file, label=label, bind="127.0.0.1:0")
+    return find_keys(config, os.environ), label
 
 
 def at_seed(
@@ -30,9 +32,7 @@ def at_seed(
     work: Callable[[Address, Sequence[bytes], str], Awaitable[T]],
 ) -> tuple[Address, T]:
     """The address that was asked, and the result of `work`."""
-    # An address that needs no key: there may be none.
-    config = Config(key_file=key_file, label=label, bind="127.0.0.1:0")
-    keys = find_keys(config, os.environ)
+    keys, label = keys_and_label(key_file, label)
 
     async def asked() -> tuple[Address, T]:
         address = (await resolve(parse_seed(text, DEFAULT_PORT)))[0]

@@ -7,28 +7,42 @@ import time
 
 import click
 
+from gossip._io.calling import call
 from gossip.cli import options
 from gossip.cli.asking import ask, duration
+from gossip.cli.doctor import seed
+from gossip.cli.local import LocalPool, ask_agent_or_node
 from gossip.cli.output import Output, output
 from gossip.desk.why import ALIVE, HOUR, as_json, clock, is_alive, obstacle, story
 from gossip.errors import UnknownMemberError
-from gossip.rpc import Client, Why
+from gossip.rpc import Client, PoolMember, Why
 
 
 @click.command("why")
 @click.argument("name")
 @click.argument("called", required=False)
+@options.key_file
+@options.label
 @options.rpc
 @output
 @click.pass_context
 def command(
-    context: click.Context, rpc: options.Rpc, out: Output, name: str, called: str | None
+    context: click.Context,
+    rpc: options.Rpc,
+    out: Output,
+    name: str,
+    called: str | None,
+    key_file: str | None,
+    label: str,
 ) -> None:
     """Print what happened to a member, who reported it, and what is probably wrong.
 
     Exit 0 if it is alive, the agent reaches it, and no member has doubted it in the last hour;
     otherwise exit 1. A real `serf agent` keeps no history, so its log lines that name the member
     are shown instead.
+
+    Without an agent, a node of this machine is asked for the member's status, and the member's
+    address is tested; there is no history. --key-file and --label apply only to that node.
 
     With two names, as in `gossip why web db`, print why one service cannot call the other. Exit 0
     if nothing is in the way.
@@ -44,7 +58,12 @@ def command(
         log = await logged(client, name)
         return Why(found[0] if found else None, (), (), ""), "", log
 
-    why, lost, log = ask(rpc, work)
+    result = ask_agent_or_node(rpc, work, key_file, label)
+    if isinstance(result, LocalPool):
+        why, log = asyncio.run(investigate(result, name)), None
+        lost = asyncio.run(path_fault(result, why))
+    else:
+        why, lost, log = result
     if why.member is None and not why.facts:
         raise UnknownMemberError(f"no member is called {name}: see gossip members")
     now = time.time()
@@ -60,6 +79,23 @@ def command(
             out.line(answer["verdict"])
     if lost or not is_well(why, now):
         context.exit(1)
+
+
+async def investigate(pool: LocalPool, name: str) -> Why:
+    """What can be learned about a member from outside the pool."""
+    member = next((each for each in pool.members if each.name == name), None)
+    if member is None:
+        return Why(None, (), (), "")
+    called = await call(member.address) if member.status in ("failed", "suspect") else ""
+    return Why(PoolMember(member), (), (), called)
+
+
+async def path_fault(pool: LocalPool, why: Why) -> str:
+    """What keeps this process from reaching a member that the pool takes for alive."""
+    if why.member is None or not is_alive(why):
+        return ""
+    faults = await seed.examine(why.member.member.address, pool.keys, pool.label)
+    return next((each.text for each in faults if each.level == "FAIL"), "")
 
 
 def why_call(rpc: options.Rpc, out: Output, source: str, destination: str) -> bool:

@@ -248,7 +248,7 @@ def test_members_are_listed_without_an_agent(pool: Pool, tmp_path: Path) -> None
     assert len(pool.server.node.members()) == 2  # who asked is none of them
     refused = CliRunner().invoke(main, asked)
     assert (refused.exit_code, "is encrypted" in refused.stderr) == (1, True)
-    assert CliRunner().invoke(main, ["members", "--label", "x"]).exit_code == 2
+    assert pool.run("members", "--label", "x").exit_code == 2
 
 
 def row(name: str, host: str, status: gossip.Status, age: float, rtt: float | None, **tags: str):

@@ -72,6 +72,15 @@ SHOWN = frozenset(
         ("gossip/_io/simulated.py", "gossip.memberlist.Memberlist"),
         ("gossip/cli/decode.py", "gossip._io.key_sources.find_keys"),
         ("gossip/cli/doctor/seed.py", "gossip._io.reporting.outside"),
+        *(
+            ("gossip/cli/local.py", f"gossip._io.{name}")
+            for name in (
+                *("addresses.is_here", "addresses.is_unspecified", "addresses.own_addresses"),
+                *("calling.call", "local_nodes.has_other_label", "local_nodes.local_nodes"),
+                *("reporting.outside.is_agent", "reporting.outside.pool_at"),
+            )
+        ),
+        ("gossip/cli/why.py", "gossip._io.calling.call"),
         ("gossip/cli/members.py", "gossip._io.reporting.outside.pool_at"),
         ("gossip/cli/seeds.py", "gossip._io.key_sources.find_keys"),
         *(

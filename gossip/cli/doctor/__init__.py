@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import click
 
 from gossip._text import counted
 from gossip.cli import options
-from gossip.cli.asking import ask
+from gossip.cli.doctor import members
+from gossip.cli.doctor.seed import examine, looked_at
+from gossip.cli.local import LocalPool, ask_agent_or_node
 from gossip.cli.output import Output, output
-from gossip.cli.seeds import at_seed, need_seed
+from gossip.cli.seeds import at_seed
 from gossip.desk.findings import CODES, Finding, diagnose, summary, unknown
 from gossip.errors import UnknownMemberError
+from gossip.rpc import Checkup, Client
 
 
 @click.command("doctor")
@@ -43,20 +47,27 @@ def command(
     doctor prints the nftables command that lets the packets pass, and where to run it.
 
     --seed needs no agent and does not join the pool. It tests UDP, TCP, key, label and packet size
-    at an address. --key-file and --label apply only to --seed.
+    at an address. Without an agent and without --seed, these tests are made at the members that a
+    node of this machine knows. --key-file and --label apply only to these two cases.
     """
     begun = time.monotonic()
-    if seed is not None:
-        from gossip.cli.doctor.seed import examine, looked_at
 
+    async def work(client: Client) -> Checkup:
+        return await client.examine(*nodes)
+
+    if seed is not None:
         place, faults = at_seed(seed, key_file, label, examine)
         codes = looked_at(faults)
         head, told = f"{place}", {"seed": str(place)}
+    elif isinstance(found := ask_agent_or_node(rpc, work, key_file, label), LocalPool):
+        living = members.living(found, nodes)
+        check_names(nodes, (each.name for each in living))
+        faults = asyncio.run(members.examine(found, living))
+        codes = members.looked_at(faults)
+        head = f"the pool of {found.address}, {counted(len(living), 'path')}"
+        told = {"seed": str(found.address)}
     else:
-        need_seed(key_file, label)
-        found = ask(rpc, lambda client: client.examine(*nodes))
-        for name in sorted(set(nodes) - {path.name for path in found.paths}):
-            raise UnknownMemberError(f"no other living member is called {name}: see gossip members")
+        check_names(nodes, (path.name for path in found.paths))
         faults, missing = list(diagnose(found)), unknown(found)
         codes = {code: code not in missing for code in CODES}
         paths = counted(len(found.paths), "path")
@@ -69,6 +80,11 @@ def command(
         out.summary(summary(faults))
     if any(each.level == "FAIL" for each in faults):
         context.exit(1)
+
+
+def check_names(wanted: Sequence[str], examined: Iterable[str]) -> None:
+    for name in sorted(set(wanted) - set(examined)):
+        raise UnknownMemberError(f"no other living member is called {name}: see gossip members")
 
 
 def report(found: Sequence[Finding], codes: dict[str, bool], out: Output) -> None:

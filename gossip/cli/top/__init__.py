@@ -5,22 +5,28 @@ from __future__ import annotations
 import click
 
 from gossip.cli import options
-from gossip.cli.asking import ask
+from gossip.cli.local import LocalPool, ask_agent_or_node
 
 
 @click.command("top")
+@options.key_file
+@options.label
 @options.rpc
-def command(rpc: options.Rpc) -> None:
+def command(rpc: options.Rpc, key_file: str | None, label: str) -> None:
     """Watch the members, services and traffic of a pool live. The view is read-only.
+
+    Without an agent, it shows the members that a node of this machine knows. --key-file and
+    --label apply only to that node.
 
     Needs textual: pip install textual
     """
     try:
         from gossip.cli.top.app import Top
+        from gossip.cli.top.local import LocalTop
     except ModuleNotFoundError as error:
         if error.name != "textual":
             raise
         text = "gossip top needs textual: pip install textual"
         raise click.ClickException(text) from None
-    ask(rpc, lambda client: client.version())  # without an agent there is nothing to watch
-    Top(rpc).run()
+    found = ask_agent_or_node(rpc, lambda client: client.version(), key_file, label)
+    (LocalTop(rpc, found) if isinstance(found, LocalPool) else Top(rpc)).run()

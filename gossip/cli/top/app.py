@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Sequence
 from typing import Any, ClassVar
 
 from textual import work
@@ -18,10 +19,10 @@ from gossip.cli.monitor import told_by, watch_all
 from gossip.cli.options import Rpc
 from gossip.cli.top.state import SORTS, View
 from gossip.cli.why import report
-from gossip.desk.findings import diagnose
+from gossip.desk.findings import Finding, diagnose
 from gossip.desk.why import judge
 from gossip.errors import GossipError
-from gossip.rpc import Client, Stream
+from gossip.rpc import Client, NoAgentError, Stream, Why
 
 DRAWN_EVERY = 0.5
 COUNTED_EVERY = 2.0
@@ -93,15 +94,14 @@ class Top(App[None]):
         self.set_interval(DRAWN_EVERY, self.draw)
         self.set_interval(COUNTED_EVERY, self.count)
         self.set_interval(SERVICES_EVERY, self.look_at_services)
-        self.follow()
+        self.run_worker(self.watch_pool())
 
     def on_resize(self) -> None:
         self.view.changed = True
 
     # The agent.
 
-    @work
-    async def follow(self) -> None:
+    async def watch_pool(self) -> None:
         """Hears what the agent tells; calls it again when it has gone."""
         while True:
             try:
@@ -136,7 +136,7 @@ class Top(App[None]):
             if await client.version() is not None:
                 self.view.count(await client.details())
         except GossipError:
-            pass  # `follow` says so
+            pass  # `watch_pool` says so
 
     async def look_at_services(self) -> None:
         client = self._client
@@ -147,6 +147,19 @@ class Top(App[None]):
         except GossipError:
             found = []  # an agent without a catalogue, or one of Serf's
         self.view.serve(found)
+
+    async def why(self, name: str) -> Why:
+        return await self._connected().why(name)
+
+    async def examine(self) -> tuple[Sequence[Finding], int]:
+        """What is wrong, and how many paths were checked."""
+        examined = await self._connected().examine()
+        return list(diagnose(examined)), len(examined.paths)
+
+    def _connected(self) -> Client:
+        if self._client is None:
+            raise NoAgentError("there is no connection to the agent")
+        return self._client
 
     # The screen.
 
@@ -196,10 +209,10 @@ class Top(App[None]):
     @work(exclusive=True, group="questions")
     async def action_why(self) -> None:
         name, now = self.view.chosen, time.time()
-        if name is None or self._client is None:
+        if name is None:
             return
         try:
-            why = await self._client.why(name)
+            why = await self.why(name)
             lines = [*report(name, why, now), judge(name, why, now)]
         except GossipError as error:
             lines = [str(error)]
@@ -207,16 +220,14 @@ class Top(App[None]):
 
     @work(exclusive=True, group="questions")
     async def action_doctor(self) -> None:
-        if self._client is None:
-            return
         try:
-            examined = await self._client.examine()
+            faults, paths = await self.examine()
             lines = [
                 f"{each.code}  {each.text}"
                 + (f"\n  at {each.at}: {each.line}" if each.line else "")
-                for each in diagnose(examined)
+                for each in faults
             ]
-            lines = lines or [f"{len(examined.paths)} paths are open, and nothing else is wrong"]
+            lines = lines or [f"{paths} paths are open, and nothing else is wrong"]
         except GossipError as error:
             lines = [str(error)]
         self.push_screen(Answer("\n".join(lines)))

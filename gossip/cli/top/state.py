@@ -91,10 +91,20 @@ class View:
         }
         self._stale = self.changed = True
 
+    def poll(self, at: float, pool: Sequence[PoolMember]) -> None:
+        """Like `load`, where no events come: each change of a status gets a line instead."""
+        before = self.rows
+        self.load(pool)
+        for name, row in self.rows.items():
+            if before and (name not in before or before[name].status != row.status):
+                self._log(at, f"{row.status:<10} {row.name}")
+
+    def _log(self, at: float, line: str) -> None:
+        self.events.append(f"{time.strftime('%H:%M:%S', time.localtime(at))} {line}")
+
     def take(self, at: float, event: Mapping[str, Any]) -> None:
         """One thing that happened, also to the row of its member."""
-        clock = time.strftime("%H:%M:%S", time.localtime(at))
-        self.events.append(f"{clock} {line_of(event)}")
+        self._log(at, line_of(event))
         member = event.get("member")
         if member is not None and event["event"] == "member_reaped":
             self.rows.pop(member["name"], None)
@@ -170,7 +180,7 @@ class View:
         if not self._shown:
             return None
         row = self._shown[self.cursor]
-        return next((name for name, each in self.rows.items() if each is row), None)
+        return next((name for name, each in self.rows.items() if each.name == row.name), None)
 
     # Lines.
 

@@ -1,0 +1,49 @@
+"""`gossip doctor` without an agent: failed members, and the paths from here to the others."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Sequence
+from dataclasses import replace
+from shlex import quote
+
+from gossip.cli.doctor import seed
+from gossip.cli.local import LocalPool
+from gossip.desk import bounds
+from gossip.desk.findings import LEVELS, Finding
+from gossip.members import Member
+
+NAMED_MAX = 5
+
+
+def living(pool: LocalPool, names: Sequence[str] = ()) -> list[Member]:
+    """The living members with these names, or all; of many, a random sample."""
+    found = [each for each in pool.members if each.status in ("alive", "suspect")]
+    found = [each for each in found if not names or each.name in names]
+    return found if len(found) <= bounds.PATHS_MAX else random.sample(found, bounds.PATHS_MAX)
+
+
+async def examine(pool: LocalPool, members: Sequence[Member]) -> list[Finding]:
+    """What is wrong with the pool, and with the paths to these members; the worst first."""
+    paths = (seed.examine(each.address, pool.keys, pool.label) for each in members)
+    found = _failed(pool.members)
+    for member, faults in zip(members, await asyncio.gather(*paths), strict=True):
+        found += [replace(each, text=f"{member.name}: {each.text}") for each in faults]
+    return sorted(found, key=lambda each: LEVELS.index(each.level))
+
+
+def looked_at(found: Sequence[Finding]) -> dict[str, bool]:
+    """Which codes were checked for every member."""
+    of_paths = [seed.looked_at([each]) for each in found if each.code in seed.CODES]
+    return {"members": True} | {code: all(each[code] for each in of_paths) for code in seed.CODES}
+
+
+def _failed(members: Sequence[Member]) -> list[Finding]:
+    names = sorted(each.name for each in members if each.status == "failed")
+    if not names:
+        return []
+    total = sum(each.status != "left" for each in members)
+    shown = ", ".join(names[:NAMED_MAX]) + (" ..." if len(names) > NAMED_MAX else "")
+    text = f"{len(names)} of {total} members failed: {shown}: gossip why {quote(names[0])}"
+    return [Finding("members", text)]

@@ -1,0 +1,145 @@
+"""Without an agent, commands ask a node of this machine. They do not become members of its pool."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, TypeVar
+
+import click
+from click.core import ParameterSource
+
+from gossip._io.addresses import is_here, is_unspecified, own_addresses
+from gossip._io.calling import call
+from gossip._io.local_nodes import has_other_label, local_nodes
+from gossip._io.reporting.outside import is_agent, pool_at
+from gossip._text import one_line, printable
+from gossip.cli.asking import ask
+from gossip.cli.options import Rpc
+from gossip.cli.output import NoAgent
+from gossip.cli.seeds import keys_and_label
+from gossip.config import Config
+from gossip.errors import ConfigError, RequestError
+from gossip.members import DEFAULT_PORT, Address, Member, bind_at
+from gossip.rpc import Client
+
+T = TypeVar("T")
+
+FAULTS_MAX = 3
+"""After this many nodes that hang or reject the request, no further one is asked."""
+
+_GIVE_LABEL = "give the label of its pool with --label"
+
+
+@dataclass
+class LocalPool:
+    """A pool as one node of this machine knows it.
+
+    Attributes:
+        skip_agents: whether to pass over agents. Scripts wait for an agent's RPC by repeating a
+            command, and its node answers earlier.
+        address: of the node that answered last.
+    """
+
+    keys: tuple[bytes, ...]
+    label: str
+    skip_agents: bool
+    address: Address | None = None
+    members: list[Member] = field(default_factory=list)
+
+    async def read(self) -> bool:
+        """Reads the members again. Returns False if no node runs here, and raises RequestError if
+        those that run give no answer."""
+        faults: list[str] = []
+        for address in _candidates(self.label):
+            try:
+                if has_other_label(address, self.label):  # asking would put a warning in its log
+                    raise RequestError(f"it has another label; {_GIVE_LABEL}")
+                members = await pool_at(address, self.keys, self.label)
+            except RequestError as error:
+                if str(error) != "refused":
+                    faults.append(f"{address} cannot be asked: {_explained(str(error))}")
+                if len(faults) == FAULTS_MAX:
+                    break
+                continue
+            if not (self.skip_agents and _has_agent(members, address.port)):
+                self.address, self.members = address, members
+                return True
+        if faults:
+            raise RequestError(f"the node at {faults[0]}")
+        return False
+
+
+def ask_agent_or_node(
+    rpc: Rpc,
+    work: Callable[[Client], Coroutine[Any, Any, T]],
+    key_file: str | None,
+    label: str,
+) -> T | LocalPool:
+    """The result of `work` at the agent, or else the pool of a local node. Raises NoAgent.
+
+    If the user has named an agent, only that is asked; if a key or a label, only nodes are.
+    """
+    source = click.get_current_context().get_parameter_source("rpc_addr")
+    if source in (ParameterSource.COMMANDLINE, ParameterSource.ENVIRONMENT):
+        if key_file or label:
+            raise click.UsageError("--key-file and --label are for nodes; the agent has its own")
+        return ask(rpc, work)
+    if key_file or label:
+        pool = LocalPool(*keys_and_label(key_file, label), skip_agents=False)
+        return _first_read(pool, "no node of this machine has this key and label")
+    try:
+        return ask(rpc, work)
+    except NoAgent as error:
+        if asyncio.run(call(Address.parse(rpc.address))) != "refused":
+            raise  # there is an agent, and it wants another RPC key
+        try:
+            pool = LocalPool(*keys_and_label(None, ""), skip_agents=True)
+        except ConfigError:
+            raise error from None
+        return _first_read(pool, error.message)
+
+
+def _first_read(pool: LocalPool, failure: str) -> LocalPool:
+    try:
+        if not asyncio.run(pool.read()):
+            raise NoAgent(failure)
+    except RequestError as error:
+        raise NoAgent(printable(one_line(f"{failure}; {error}"))) from None
+    click.echo(f"Asked the node at {pool.address}, without joining its pool.", err=True)
+    return pool
+
+
+def _candidates(label: str) -> list[Address]:
+    """The nodes that are listed, then the port itself: older releases and other systems list
+    none."""
+    binds = _binds()
+    listed = [address for bind in binds for address in local_nodes(bind, label)]
+    fixed = [bind for bind in binds if not is_unspecified(bind.host)]
+    return list(dict.fromkeys([*listed, *(fixed or [Address("127.0.0.1", binds[0].port)])]))
+
+
+def _binds() -> list[Address]:
+    """That of GOSSIP_BIND, or else the default port at each address of this machine."""
+    if text := os.environ.get("GOSSIP_BIND", "").strip():
+        with suppress(ConfigError, ValueError):  # an agent also takes templates there
+            return [Config(bind=bind_at(text, DEFAULT_PORT)).bind_address]
+    own = [str(ip) for _, ip in own_addresses() if not ip.is_link_local]
+    return [Address(host, DEFAULT_PORT) for host in ("127.0.0.1", "0.0.0.0", "::", *own)]
+
+
+def _has_agent(members: list[Member], port: int) -> bool:
+    """Whether the member at this port of this machine is an agent."""
+    there = (each for each in members if each.address.port == port and each.status == "alive")
+    return any(is_agent(each) and is_here(each.address.host) for each in there)
+
+
+def _explained(fault: str) -> str:
+    if "crypt" in fault:
+        return f"{fault}; give the key of its pool with --key-file"
+    if fault == "closed":
+        return f"it closes the connection; {_GIVE_LABEL}"
+    return fault

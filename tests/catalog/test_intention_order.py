@@ -20,7 +20,6 @@ books = pytest.mark.parametrize(
 
 async def allow_web(name, book_of):
     async with gossip.Node(name, state=True) as node:
-        await asyncio.sleep(1)  # the test sets the clock meanwhile
         Intentions(node, book=book_of(node)).set("web", "db", allowed=True)
         await asyncio.Event().wait()
 
@@ -28,12 +27,13 @@ async def allow_web(name, book_of):
 @books
 @gossip.sim.test(seeds=1)
 async def test_changes_count_after_one_by_a_clock_that_was_ahead(world, book_of):
-    ahead = await world.run(allow_web, "ahead", book_of)
+    ahead = world.start(allow_web, "ahead", book_of)
     ahead.clock = 3600
     async with gossip.Node("right", seeds=["ahead"], state=True) as node:
+        await world.until(lambda: book_of(node).time)
         book, other_book = book_of(node), book_of(ahead.node)
         here, there = Intentions(node, book=book), Intentions(ahead.node, book=other_book)
-        await world.until(lambda: here.all() and book.time)
+        await world.until(here.all)
         allowed_at = book.time
         here.set("web", "db", allowed=False)
         denied_at = book.time
@@ -48,7 +48,7 @@ async def test_changes_count_after_one_by_a_clock_that_was_ahead(world, book_of)
 @gossip.sim.test(seeds=1)
 async def test_a_change_by_a_node_that_has_lost_all_rules_is_the_newer_one(world, book_of):
     first = await world.run(allow_web, "first", book_of)
-    await asyncio.sleep(2)
+    await world.until(lambda: world.now > 1)
     async with gossip.Node("alone", seeds=["test"], state=True) as node:
         book = book_of(node)
         assert book.time == 0

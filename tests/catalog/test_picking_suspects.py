@@ -28,7 +28,6 @@ async def test_a_suspect_is_picked_only_as_the_last_choice_until_it_refutes(worl
 
         async def until_remote_is(status):
             await world.until(lambda: node.member("remote").status is status)
-            await asyncio.sleep(0.01)
 
         await services.register("web")
         await world.until(lambda: len(services.find("web")) == 2 and services.find("db"))

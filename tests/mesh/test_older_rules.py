@@ -8,7 +8,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from gossip.catalog.rulebooks import CHANGED, INTENTION
 
 from ..io.nodes import own_loopback
-from .pool import agent, program, proxy, rule, until, url_of
+from ..waiting import until
+from .pool import agent, program, proxy, rule, url_of
 from .test_proxy import refusal
 
 

@@ -9,7 +9,6 @@ import socket
 import pytest
 from click.testing import CliRunner
 
-import gossip
 from gossip.cli.local import LocalPool
 from gossip.cli.main import main
 from gossip.cli.options import Rpc
@@ -17,7 +16,8 @@ from gossip.cli.top import app as screen
 from gossip.cli.top import local as polling
 
 from ..http.signing import POOL, secret
-from ..io.nodes import QUICK, next_of, own_loopback, serf_node
+from ..io.nodes import QUICK, own_loopback, serf_node
+from ..waiting import until
 from . import agents
 from .test_top import shows
 
@@ -67,16 +67,16 @@ async def test_a_healthy_pool_is_shown_and_notices_nothing(bind, caplog):
 async def test_a_failed_member_is_explained(bind):
     async with serf_node("a", bind=bind, **QUICK) as a, serf_node("b", a) as b:
         await a.wait_for(2)
-        events = a.events(gossip.MemberFailed)
         await b.close()
-        await next_of(events, gossip.MemberFailed)
+        await until(lambda: a.member("b").status == "failed")
         why, doctor = await run("why", "b"), await run("doctor")
     assert (why.exit_code, "Its process is gone" in why.stdout) == (1, True)
     assert (doctor.exit_code, "1 of 2 members failed: b" in doctor.stdout) == (1, True)
 
 
 async def test_a_member_that_counts_as_alive_but_does_not_answer_is_a_fault(bind):
-    async with serf_node("a", bind=bind, crash_evidence=False) as a, serf_node("b", a) as b:
+    unaware = {"crash_evidence": False, "probe_interval": 600}
+    async with serf_node("a", bind=bind, **unaware) as a, serf_node("b", a) as b:
         await a.wait_for(2)
         lost = f"TCP from here to {b.address}: refused"
         await b.close()
@@ -127,8 +127,7 @@ async def test_top_follows_the_pool_through_a_restart(bind, monkeypatch):
             await shows(app, pilot, "table", ">old")
             for key, answer in ("enter", "It is alive."), ("d", "1 paths are open"):
                 await pilot.press(key)
-                while not isinstance(app.screen, screen.Answer):
-                    await pilot.pause(0.05)
+                await until(lambda: isinstance(app.screen, screen.Answer))
                 assert answer in app.screen._text
                 await pilot.press("escape")
         await shows(app, pilot, "head", "; trying again")

@@ -29,6 +29,8 @@ _PIECE = 65536
 _ANSWER_MAX = 1 << 26
 _SERF_SINCE = 2
 """The lowest delegate version of a Serf member; a bare memberlist member has 0."""
+_AGENT_VERSION = 5
+"""The delegate version of `gossip agent` and `serf agent`; Serf's library and a `Node` have 4."""
 
 
 async def ask(
@@ -66,6 +68,11 @@ async def ask(
 async def answers_pings(address: Address, keys: Sequence[bytes], label: str) -> bool:
     """Whether a node there answers a ping. Its thread does so even while its event loop is stalled,
     when nothing answers over TCP."""
+    return await ping(address, keys, label, PING_SECONDS) == "answered"
+
+
+async def ping(address: Address, keys: Sequence[bytes], label: str, seconds: float) -> str:
+    """Returns `answered`, `refused` if no process has the UDP port, or `silent`."""
     envelope = Envelope(keys=keys, label=label.encode(), refill=os.urandom)
     family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as own:
@@ -73,10 +80,11 @@ async def answers_pings(address: Address, keys: Sequence[bytes], label: str) -> 
         try:
             own.connect(tuple(address))
             own.send(envelope.encode(encode_message("ping", {"SeqNo": 1, "Node": b""})))
-            async with at_most(PING_SECONDS):
-                return bool(await asyncio.get_running_loop().sock_recv(own, _PIECE))
-        except OSError:
-            return False
+            async with at_most(seconds):
+                await asyncio.get_running_loop().sock_recv(own, _PIECE)
+        except OSError as error:
+            return "refused" if isinstance(error, ConnectionRefusedError) else "silent"
+    return "answered"
 
 
 def refusal(answer: dict[str, Any]) -> str:
@@ -124,6 +132,11 @@ async def _pool_of(seed: str, port: int, keys: Sequence[bytes], label: str) -> l
 def is_bare(member: Member) -> bool:
     """Whether it is a member without Serf's layer, as a `gossip.Memberlist`."""
     return member.versions[5] < _SERF_SINCE
+
+
+def is_agent(member: Member) -> bool:
+    """Whether it is an agent and not a program, as far as the default versions tell."""
+    return member.versions[5] == _AGENT_VERSION
 
 
 def _member(node: dict[str, Any]) -> Member:

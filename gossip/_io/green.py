@@ -10,7 +10,6 @@ Each function looks at the time of its call, because a server may patch after `i
 
 from __future__ import annotations
 
-import select
 import selectors
 import sys
 import threading
@@ -25,7 +24,7 @@ def refuse_eventlet() -> None:
     patcher = sys.modules.get("eventlet.patcher")
     if patcher is not None and any(map(patcher.is_monkey_patched, ("thread", "select"))):
         raise StateError(
-            "a node cannot run in a process that eventlet has monkey-patched: use gevent or threads"
+            "this node cannot run in a process that eventlet has monkey-patched: use gevent"
         )
 
 
@@ -39,12 +38,6 @@ def original(module: str, name: str) -> Any:
     if _patched(module):
         return sys.modules["gevent.monkey"].get_original(module, name)
     return getattr(sys.modules[module], name)
-
-
-def epoll() -> select.epoll:
-    refuse_eventlet()
-    made: select.epoll = original("select", "epoll")()
-    return made
 
 
 def selector() -> selectors.BaseSelector:

@@ -120,12 +120,15 @@ async def test_names_that_another_program_holds_do_not_fail_a_start():
 
 async def test_a_stalled_holder_of_the_port_does_not_fail_a_start(monkeypatch, caplog):
     monkeypatch.setattr(bounds, "NEIGHBOUR_START_SECONDS", 0)
+    monkeypatch.setattr(bounds, "NEIGHBOUR_LOOK_SECONDS", 0.01)
     with socket.create_server(PORT), socket.socket(type=socket.SOCK_DGRAM) as packets:
         packets.bind(PORT)
         async with workers() as start:
             node = await start(state=True)
             assert not node.state.ready
             assert f"no answer from its own machine, at {PORT}" in caplog.text
+            await until(lambda: node.stats().seed_calls)
+            assert not node.state.ready
 
 
 async def test_a_holder_that_ends_while_it_is_called_does_not_fail_a_start(monkeypatch, caplog):

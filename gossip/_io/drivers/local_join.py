@@ -56,12 +56,15 @@ class LocalJoin:
             text = "%s: it starts alone, and tries again: no answer from its own machine, at %s"
             _log.warning(text, self._driver.name, ", ".join(map(str, sorted(self.stalled))))
 
-    async def keep_trying(self) -> None:
+    async def keep_trying(self, neighbour: Neighbour | None) -> None:
         """Calls the nodes that `run` did not reach, for as long as they run and are no members."""
         pause, missing = bounds.NEIGHBOUR_LOOK_SECONDS, {*self._missing, *self.stalled}
         while missing := {each for each in missing if not self._is_member(each)}:
             await asyncio.sleep(pause)
-            missing &= {*self._machine.other_nodes(self._driver)}
+            running = self._machine.other_nodes(self._driver)
+            if neighbour is not None and neighbour.address in missing and await neighbour.listens():
+                running.append(neighbour.address)  # older releases are not listed
+            missing &= {*running}
             self.stalled &= missing
             for address in sorted(missing):
                 if not self._is_member(address) and await self._joiner.call_again(address):

@@ -60,7 +60,7 @@ class Seeding:
         if self._stopped:  # by `close`, during the join
             self.joined()
             return
-        work = [local.keep_trying()]
+        work = [local.keep_trying(neighbour)]
         if config.heal_interval and seeds:
             work.append(joiner.keep_calling(seeds, config.heal_interval, config.heal_time, driver))
         if config.heal_interval and neighbour is not None:

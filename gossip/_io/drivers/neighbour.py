@@ -129,7 +129,6 @@ class Neighbour:
             if _has_name_conflict(driver) or is_lasting(self._error):
                 return bool(report.reached)
             if not report.reached and not await self.listens():
-                self._error = ""
                 return False  # it is starting or has ended
             if driver.loop.time() > end:
                 return bool(report.reached)
@@ -151,7 +150,7 @@ class Neighbour:
         elif await self._is_no_node(driver):
             why = "it listens for TCP but not for UDP: is this the port of a gossip node?"
             raise self._stranger(f"a process that cannot be joined: {why}")
-        elif self._error:
+        elif self._error and await self.listens():
             text = "%s: it starts without the process that has %s: %s"
             _log.warning(text, driver.name, self._place, self._error)
 

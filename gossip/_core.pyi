@@ -594,6 +594,14 @@ class Records:
         was one to delete. Raises ValueError if it is too long, RuntimeError if there are too many;
         then nothing has changed."""
 
+    def growth(self, key: bytes, value: bytes | None) -> int | None:
+        """By how many bytes `put` of this shared record would lower `room`; None if it would change
+        nothing. Writes nothing. Raises ValueError as `put` does."""
+
+    @property
+    def room(self) -> int:
+        """Bytes that are left for writes. Below 0, `put` only deletes."""
+
     def load(self, rows: Iterable[tuple[bytes, bytes | None, bytes]], now: int) -> None:
         """Adds shared records from a file: key, value, stamp. Raises ValueError if a row is not a
         record."""

@@ -306,6 +306,32 @@ class SharedRecords(Writable):
     def __init__(self, reach: Reach) -> None:
         super().__init__(reach, "")
 
+    # For agents, which check a restore or an import before they write it.
+
+    @property
+    def room(self) -> int:
+        """Bytes that are left for records. Below 0, writes raise NoRoomError."""
+        return self._reach.look().room
+
+    def growth(self, key: str, value: bytes | None) -> int | None:
+        """By how many bytes a write, or with None a deletion, would lower `room`. Returns None if
+        the write would change nothing. Writes nothing.
+
+        Raises:
+            ArgumentError: the key or the value is too long, for this node or for another member.
+        """
+        with value_errors():
+            return self._reach.look().growth(checked_key(key), value)
+
+    def scan(self, prefix: str) -> Iterator[list[str]]:
+        """The keys under a prefix, in slices that each take little time and memory. If records
+        change between two slices, a key can come twice."""
+        name, place, more = checked_prefix(prefix), (0, 0, 0), True
+        while more:
+            seen = self._reach.look().changes(name, b"", *place)
+            place, more, rows = seen or ((0, 0, 0), True, [])  # None: the place is forgotten
+            yield [decode_name(row[1]) for row in rows if row[2] is not None]
+
 
 class OwnRecords(Writable):
     """Those of this node, which it alone writes; and a look at all others."""

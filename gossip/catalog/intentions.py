@@ -182,6 +182,26 @@ class _OfMember:
             raise gossip.StateError(text) from None
 
 
+def replacement_steps(
+    old: Mapping[str, bytes], new: Mapping[str, bytes]
+) -> tuple[dict[str, bytes | None], dict[str, bytes | None]]:
+    """The changes from one set of records to another, in two steps; None removes a record.
+
+    The first step writes the rules that deny and removes those that allow, so it allows no further
+    call. The second step does the rest. By then every denying rule of `new` is there, and no
+    allowing rule that `new` lacks. So in any order within a step, and wherever the changes stop, no
+    call is allowed that both sets deny.
+    """
+    stricter: dict[str, bytes | None] = {}
+    looser: dict[str, bytes | None] = {}
+    for key in sorted(old.keys() | new.keys()):
+        if key not in new:
+            (stricter if _read("", "", old[key]).allowed else looser)[key] = None
+        elif new[key] != old.get(key):
+            (looser if _read("", "", new[key]).allowed else stricter)[key] = new[key]
+    return stricter, looser
+
+
 def _strictest(found: Mapping[str, Intention]) -> Intention | None:
     return min(found.values(), key=lambda each: each.allowed, default=None)
 

@@ -16,6 +16,8 @@ GROUP_TAG = "raft-keys"
 """The tag by which agents with --raft find each other; see `gossip.consensus.Group`."""
 
 VALUE_BYTES_MAX = 524288
+GROUP_KEY_BYTES_MAX = 1024
+"""Bytes of a key in a group. Without a group, the limit for the keys of records applies."""
 
 _FLAGS = struct.Struct(">Q")
 
@@ -31,6 +33,19 @@ def coded(value: bytes, flags: int = 0) -> bytes:
 def decoded(data: bytes) -> tuple[bytes, int]:
     """The value and the flags in a record."""
     return data[_FLAGS.size :], int.from_bytes(data[: _FLAGS.size], "big")
+
+
+def check_entry(key: str, size: int, *, in_group: bool = False) -> None:
+    """Raises ArgumentError if a key, with a value of `size` bytes, cannot be stored."""
+    if not key:
+        raise gossip.ArgumentError("a key must not be empty")
+    if size > VALUE_BYTES_MAX:
+        raise gossip.ArgumentError(f"the value has {size} bytes, and at most {VALUE_BYTES_MAX} fit")
+    try:
+        if in_group and len(key.encode()) > GROUP_KEY_BYTES_MAX:
+            raise gossip.ArgumentError(f"a key has at most {GROUP_KEY_BYTES_MAX} bytes")
+    except UnicodeEncodeError:
+        raise gossip.ArgumentError("agents with --raft take only keys in UTF-8") from None
 
 
 def agreed_on(node: gossip.Node | gossip.blocking.Node) -> bool:
@@ -81,13 +96,8 @@ class KV(MutableMapping[str, bytes]):
             raise gossip.StateError(
                 f"the agents with --raft have these keys: open a group with tag={GROUP_TAG!r}"
             )
-        if not key:
-            raise gossip.ArgumentError("a key must not be empty")
         data = checked_payload(value)
-        if len(data) > VALUE_BYTES_MAX:
-            raise gossip.ArgumentError(
-                f"the value has {len(data)} bytes, and at most {VALUE_BYTES_MAX} fit"
-            )
+        check_entry(key, len(data))
         self._records[KEY + key] = coded(data, flags)
 
     def __delitem__(self, key: str) -> None:

@@ -40,6 +40,8 @@ class Records:
     """A shared record for each intention."""
 
     unreadable = False
+    is_atomic = False
+    """Whether other members get all changes of one `write` together."""
 
     def __init__(self, node: gossip.Node | gossip.blocking.Node) -> None:
         self._node = node
@@ -70,6 +72,10 @@ class Records:
         with suppress(gossip.NoRoomError):
             shared[CHANGED] = b"%d" % _after(self.time)
 
+    def records_for(self, changes: Mapping[str, bytes | None]) -> Mapping[str, bytes | None]:
+        """The shared records that `write` would write."""
+        return {**changes, CHANGED: b"%d" % _after(self.time)}
+
     def mend(self) -> None:
         """Gives a time to intentions that an earlier release has made."""
         if not self.time and self.read():
@@ -82,6 +88,8 @@ class SignedList:
     Each change has a number, and of each key the highest number counts. So an older list changes
     nothing, and no change is lost when two agents write at once. For this, removed keys stay.
     """
+
+    is_atomic = True
 
     def __init__(
         self, node: gossip.Node, keys: Callable[[], Sequence[bytes]], datacenter: str
@@ -115,10 +123,14 @@ class SignedList:
         return self._found
 
     def write(self, changes: Mapping[str, bytes | None]) -> None:
+        self._node.state.shared.update(self.records_for(changes))
+        self.read()
+
+    def records_for(self, changes: Mapping[str, bytes | None]) -> Mapping[str, bytes]:
+        """The shared records that `write` would write."""
         number = _after(self.time)
         new = {key: (number, _text(value)) for key, value in changes.items()}
-        self._node.state.shared[SIGNED] = self._signed(self._entries | new)
-        self.read()
+        return {SIGNED: self._signed(self._entries | new)}
 
     def learn(self, record: bytes) -> Entries | None:
         """Takes over what is newer in a list, and returns the list; None if no agent signed it."""

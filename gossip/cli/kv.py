@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import sys
 from base64 import b64decode, b64encode
-from typing import Any
 
 import click
 
@@ -13,7 +13,6 @@ from gossip._text import counted
 from gossip.cli import options
 from gossip.cli.asking import ask, payload_given
 from gossip.cli.output import Output, output
-from gossip.rpc import Client
 
 
 @click.group("kv")
@@ -81,22 +80,25 @@ def export(rpc: options.Rpc, prefix: str) -> None:
 
 
 @command.command("import", short_help="Import the output of `export`.")
-@click.argument("file", type=click.File("rb"))
+@click.argument("file")
+@click.option("--prefix", default="", help="Put all keys into this folder.")
 @options.rpc
 @output
-def import_(rpc: options.Rpc, out: Output, file: Any) -> None:
-    """Import the output of `gossip kv export` or `consul kv export`; `-` is standard input."""
-    try:
-        rows = [
-            {"key": str(row["key"]), "value": str(row["value"]), "flags": int(row.get("flags", 0))}
-            for row in json.load(file)
-        ]
-    except (ValueError, KeyError, TypeError, AttributeError):
-        raise click.ClickException(f"{file.name} is not what `gossip kv export` prints") from None
+def import_(rpc: options.Rpc, out: Output, file: str, prefix: str) -> None:
+    """Import the output of `gossip kv export` or `consul kv export`.
 
-    async def work(client: Client) -> None:
-        for row in rows:
-            await client.ask("kv-put", **row)
+    FILE is a file name, with or without `@` before it; `-` for standard input; or the JSON itself.
+    All rows are checked before the first one is written.
+    """
+    from gossip.cli.kv_import import import_keys  # the other subcommands need no catalogue
 
-    ask(rpc, work)
-    out.line(f"{counted(len(rows), 'key')} written")
+    out.line(f"{counted(import_keys(rpc, _read(file), prefix), 'key')} written")
+
+
+def _read(file: str) -> bytes:
+    if not os.path.exists(file):
+        if file == "-" or file.lstrip().startswith("["):
+            return payload_given(file)
+        file = file.removeprefix("@")
+    with click.File("rb").convert(file, None, None) as opened:
+        return bytes(opened.read())

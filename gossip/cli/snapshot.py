@@ -2,40 +2,57 @@
 
 from __future__ import annotations
 
+import functools
 import http.client
 import json
 import os
 import ssl
+import sys
 import urllib.error
 import urllib.request
+from collections import Counter
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import click
+from click.core import ParameterSource
 
-from gossip._text import counted
+from gossip._text import counted, printable
 from gossip.cli.output import NoAgent, Output, output
+from gossip.desk.archive import SnapshotError, read_rows, verify
 from gossip.errors import RequestError
 from gossip.rpc import read_auth_key
 
 SECONDS = 330.0
 """For an answer; a group may take five minutes for a large snapshot."""
 
+_INTERRUPTED = "the restore was interrupted and may be partly done: repeat it"
+
+
+class Answer(NamedTuple):
+    body: bytes
+    warnings: list[str]
+
+
+class Doubtful(RequestError):
+    """The agent was asked to refuse a snapshot that deserves a warning, and did."""
+
 
 class Place(NamedTuple):
     """Where an agent serves HTTP, and what it asks for."""
 
-    address: str
-    token_file: str | None
+    http_addr: str
+    http_token_file: str | None
     ca_file: str | None
 
-    def ask(self, method: str, query: str = "", body: bytes | None = None) -> bytes:
+    def ask(self, method: str, query: str = "", body: bytes | None = None) -> Answer:
         """Raises NoAgent and RequestError."""
-        address = self.address if "://" in self.address else f"http://{self.address}"
+        address = self.http_addr if "://" in self.http_addr else f"http://{self.http_addr}"
         request = urllib.request.Request(f"{address}/v1/snapshot{query}", body, method=method)
         token = os.environ.get("GOSSIP_HTTP_TOKEN", "")
-        if self.token_file is not None:
-            token = read_auth_key(self.token_file, "http_token_file")
+        if self.http_token_file is not None:
+            token = read_auth_key(self.http_token_file, "http_token_file")
         if token:
             request.add_header("X-Consul-Token", token)
         trusted = urllib.request.HTTPSHandler(
@@ -44,64 +61,123 @@ class Place(NamedTuple):
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), trusted)
         try:
             with opener.open(request, timeout=SECONDS) as answer:
-                return bytes(answer.read())
+                warnings = json.loads(answer.headers.get("X-Gossip-Warnings", "[]"))
+                return Answer(answer.read(), warnings)
         except urllib.error.HTTPError as error:
             text = error.read().decode(errors="replace").strip()
-            raise RequestError(f"the agent at {address} refuses: {text}") from None
+            if error.code == 409:
+                raise Doubtful(text) from None
+            raise RequestError(f"the agent at {address} answers: {text}") from None
+        except urllib.error.URLError as error:  # the request was not sent, or not all of it
+            text = f"no agent serves HTTP at {address}: {error.reason}; see --http-addr"
+            raise NoAgent(text) from None
         except (OSError, http.client.HTTPException) as error:
-            why = getattr(error, "reason", error)
-            raise NoAgent(f"no agent serves HTTP at {address}: {why}; see --http-addr") from None
+            result = _INTERRUPTED if method == "PUT" else "nothing was saved"
+            raise NoAgent(f"no answer from the agent at {address}: {error}; {result}") from None
+
+
+def _place_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """The fields of `Place` as options. They may stand before or after the subcommand."""
+    file = click.Path(exists=True, dir_okay=False)
+    address = click.option(
+        "--http-addr",
+        metavar="[https://]HOST:PORT",
+        envvar="GOSSIP_HTTP_ADDR",
+        default="127.0.0.1:8500",
+        show_default=True,
+        help="The agent's HTTP address; or set GOSSIP_HTTP_ADDR.",
+    )
+    token = click.option(
+        "--http-token-file",
+        type=file,
+        help="File with the agent's token; or set GOSSIP_HTTP_TOKEN.",
+    )
+    authority = click.option(
+        "--ca-file", type=file, help="The CA certificate that signed the agent's certificate."
+    )
+
+    @functools.wraps(function)
+    def called(**given: Any) -> Any:
+        context = click.get_current_context()
+        values = {name: given.pop(name) for name in Place._fields}
+        for name, outer in context.obj._asdict().items() if context.obj else ():
+            if context.get_parameter_source(name) is not ParameterSource.COMMANDLINE:
+                values[name] = outer
+        context.obj = Place(**values)
+        return function(context.obj, **given)
+
+    return address(token(authority(called)))
 
 
 @click.group("snapshot")
-@click.option(
-    "--http-addr",
-    metavar="[https://]HOST:PORT",
-    envvar="GOSSIP_HTTP_ADDR",
-    default="127.0.0.1:8500",
-    show_default=True,
-    help="The agent's HTTP address; or set GOSSIP_HTTP_ADDR.",
-)
-@click.option(
-    "--http-token-file",
-    type=click.Path(exists=True, dir_okay=False),
-    help="File with the agent's token; or set GOSSIP_HTTP_TOKEN.",
-)
-@click.option(
-    "--ca-file",
-    type=click.Path(exists=True, dir_okay=False),
-    help="The CA certificate that signed the agent's certificate.",
-)
-@click.pass_context
-def command(
-    context: click.Context, http_addr: str, http_token_file: str | None, ca_file: str | None
-) -> None:
+@_place_options
+def command(place: Place) -> None:
     """Save or restore the data that the agents of a pool share: keys, locks, intentions, and nodes
     without an agent.
 
     This needs an agent with --http, and works while the pool runs.
     """
-    context.obj = Place(http_addr, http_token_file, ca_file)
 
 
 @command.command("save")
 @click.argument("file", type=click.Path(dir_okay=False))
 @click.option("--stale", is_flag=True, help="Save this agent's copy, even without a majority.")
+@_place_options
 @output
-@click.pass_obj
 def save(place: Place, out: Output, file: str, stale: bool) -> None:
-    """Write a snapshot to FILE, which only its owner may read."""
-    data = place.ask("GET", "?stale" if stale else "")
-    fresh = Path(f"{file}.new")
+    """Write a snapshot to FILE, which only its owner may read.
+
+    If the snapshot is empty or may be incomplete, a better one in FILE is kept as FILE.old.
+    """
+    data, path = place.ask("GET", "?stale" if stale else "").body, Path(file)
+    counts, doubts = _inspect(data)
+    for doubt in doubts:
+        _warn(doubt)
+    if doubts and path.is_file() and _is_good(before := path.read_bytes()):
+        _write(Path(f"{file}.old"), before)
+        _warn(f"the earlier snapshot is kept as {file}.old")
+    _write(path, data)
+    if out.as_json:
+        numbers = {f"{kind}s".replace(" ", "_"): number for kind, number in counts.items()}
+        out.json({"file": file, "bytes": len(data), **numbers})
+    else:
+        content = ", ".join(counted(number, kind) for kind, number in counts.items())
+        out.line(f"{file} has the snapshot, {counted(len(data), 'byte')}: {content}")
+
+
+def _inspect(data: bytes) -> tuple[dict[str, int], list[str]]:
+    """Reads a whole snapshot. Returns how much it has of each kind, and reasons to doubt it."""
+    doubts = [f"the snapshot may be incomplete: {each}" for each in verify(data).warnings]
+    counts, nodes = Counter[str](), set[str]()
+    for row in read_rows(data):
+        kind, _, rest = row.name.partition("/") if row.kind == "record" else (row.kind, "", "")
+        counts[kind] += 1
+        if kind == "external":
+            nodes.add(rest.partition("/")[0])
+    if not counts:
+        doubts.append("the snapshot is empty")
+    return {
+        "key": counts["key"],
+        "session": counts["id"],
+        "intention": counts["intention"],
+        "external node": len(nodes),
+    }, doubts
+
+
+def _is_good(data: bytes) -> bool:
+    try:
+        return not _inspect(data)[1]
+    except SnapshotError:
+        return False
+
+
+def _write(path: Path, data: bytes) -> None:
+    fresh = Path(f"{path}.new")
     with open(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as written:
         written.write(data)
         written.flush()
         os.fsync(written.fileno())
-    fresh.replace(file)
-    if out.as_json:
-        out.json({"file": file, "bytes": len(data)})
-    else:
-        out.line(f"{file} has the snapshot, {counted(len(data), 'byte')}")
+    fresh.replace(path)
 
 
 @command.command("restore")
@@ -111,21 +187,52 @@ def save(place: Place, out: Output, file: str, stale: bool) -> None:
     is_flag=True,
     help="Instead of reading a file, import the keys that the agents had before --raft.",
 )
+@click.option("--yes", is_flag=True, help="Do not ask, even about a snapshot of another pool.")
+@_place_options
 @output
-@click.pass_obj
-def restore(place: Place, out: Output, file: str | None, from_pool: bool) -> None:
+def restore(place: Place, out: Output, file: str | None, from_pool: bool, yes: bool) -> None:
     """Restore the snapshot in FILE. It replaces the data that the agents share now.
 
     --from-pool replaces nothing: a key that the group already has stays.
     """
     if (file is None) != from_pool:
         raise click.UsageError("give a FILE, or --from-pool")
-    body = b"" if file is None else Path(file).read_bytes()
-    answer: dict[str, Any] = json.loads(place.ask("PUT", "?from=pool" if from_pool else "", body))
+    if file is None:
+        answer = place.ask("PUT", "?from=pool", b"")
+    else:
+        answer = _send(place, Path(file).read_bytes(), may_ask=not yes and _at_terminal())
+    for warning in answer.warnings:
+        _warn(warning)
+    counts: dict[str, Any] = json.loads(answer.body)
     if out.as_json:
-        out.json({name.lower(): value for name, value in answer.items()})
+        out.json({name.lower(): value for name, value in counts.items()})
         return
-    newer = answer.get("Newer", 0)
+    newer = counts.get("Newer", 0)
     out.line(
-        f"restored {counted(answer['Keys'], 'key')}" + (f", {newer} were there" if newer else "")
+        f"restored {counted(counts['Keys'], 'key')}" + (f", {newer} were there" if newer else "")
     )
+
+
+def _send(place: Place, data: bytes, *, may_ask: bool) -> Answer:
+    try:
+        return _put(place, "?strict" if may_ask else "", data)
+    except Doubtful as doubt:
+        _warn(str(doubt))
+    click.confirm("Replace the data of this pool with it?", abort=True, err=True)
+    return _put(place, "", data)._replace(warnings=[])
+
+
+def _put(place: Place, query: str, data: bytes) -> Answer:
+    try:
+        return place.ask("PUT", query, data)
+    except KeyboardInterrupt:
+        _warn("if the agent has received the whole snapshot, it continues the restore")
+        raise
+
+
+def _at_terminal() -> bool:
+    return sys.stdin.isatty() and sys.stderr.isatty()
+
+
+def _warn(text: str) -> None:
+    click.echo(f"WARNING: {printable(text)}", err=True)

@@ -8,15 +8,19 @@ from __future__ import annotations
 import secrets
 import uuid
 from base64 import b64decode, b64encode
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, TypeAlias
 
 from gossip.consensus.errors import EngineError, StepsRefused
+from gossip.consensus.fences import raised
 from gossip.consensus.requests import Requests, SessionEnded
 from gossip.consensus.session import Presence
 
 RESTORE_SECONDS = 300.0
+MAP_BYTES_MAX = 256 << 20
+"""Bytes of all keys and values, as in the engine."""
+LOCKS_PER_PAGE = 200
 
 _SEEK = {"seek": 7.0}
 """Consul's clients are told so soon that nobody leads."""
@@ -187,12 +191,44 @@ class KV:
             yield page
 
     async def restore(self, pages: Iterable[dict[str, Any]]) -> None:
-        """Replaces all keys, and the sessions of clients, by those of a backup: all at once."""
+        """Replaces all keys, and the sessions of clients, by those of a backup: all at once.
+
+        `Row.locks` is a fencing token, so it does not go back: a key that was ever locked gets the
+        higher of its two counts plus a margin. If the backup lacks such a key, the key stays with
+        an empty value, because a deleted key would count from 1 again.
+        """
         id, number = secrets.token_hex(8), 0
-        for number, page in enumerate(pages):
+        for number, page in enumerate(_with_raised_locks(pages, await self._lock_keys())):
             await self._requests.ask("restore", {**page, "id": id, "number": number, "more": True})
         last = {"id": id, "number": number + 1, "more": False, "wait": RESTORE_SECONDS}
         await self._requests.ask("restore", last, RESTORE_SECONDS)
+
+    async def _lock_keys(self) -> dict[str, dict[str, Any]]:
+        """The rows of the keys that were ever locked, without values and sessions. Keys that end
+        with their session are left out: their count starts again with each holder."""
+        found, deleting = {}, set[str]()
+        async for page in self.backup():
+            deleting |= {each["id"] for each in page["sessions"] or () if each.get("delete")}
+            for row in page["rows"]:
+                if row.get("locks") and row.get("session") not in deleting:
+                    found[row["key"]] = {**row, "value": None, "session": ""}
+        return found
+
+
+def _with_raised_locks(
+    pages: Iterable[dict[str, Any]], present: dict[str, dict[str, Any]]
+) -> Iterator[dict[str, Any]]:
+    """The pages of a backup, and then those of the `present` lock keys that it lacks."""
+
+    def with_margin(row: dict[str, Any]) -> dict[str, Any]:
+        locks = max(row.get("locks", 0), present.pop(row["key"], {}).get("locks", 0))
+        return {**row, "locks": raised(locks)} if locks else row
+
+    for page in pages:
+        yield {**page, "rows": [*map(with_margin, page.get("rows", ()))]}
+    rest = [*present.values()]
+    for start in range(0, len(rest), LOCKS_PER_PAGE):
+        yield {"rows": [*map(with_margin, rest[start : start + LOCKS_PER_PAGE])]}
 
 
 def _row(row: dict[str, Any]) -> Row:

@@ -52,7 +52,11 @@ class Desk:
         """Raises StateError until the node has heard from its pool: "there is none" would be
         believed."""
         if not self.ready():
-            raise gossip.StateError("not joined yet: no member of the pool has answered")
+            raise gossip.StateError(
+                "not joined yet: no member of the pool has answered. If no other agent is left, "
+                "wait until this one continues alone (at most 5 minutes after its start), and "
+                "then restore a snapshot into it"
+            )
 
     @property
     def node(self) -> gossip.Node:

@@ -14,9 +14,9 @@ from typing import Any, TypeAlias
 
 import gossip
 from gossip._plain import plain
-from gossip.catalog.kv import KEY, KV, agreed_on, decoded
+from gossip.catalog.kv import KEY, KV, agreed_on, check_entry, coded, decoded
 from gossip.catalog.records import Instance
-from gossip.consensus.kv import Step
+from gossip.consensus.kv import MAP_BYTES_MAX, Step
 from gossip.desk.calls.answers import explained, overview
 from gossip.desk.desk import Desk
 from gossip.desk.findings import diagnose
@@ -96,6 +96,19 @@ async def put(desk: Desk, key: str, value: str, flags: int = 0) -> None:
         KV(desk.node).put(key, data, flags)
 
 
+async def check_put(desk: Desk, key: str, size: int) -> Any:
+    """Refuses a key, with a value of `size` bytes, that the pool cannot store. Writes nothing.
+
+    Returns the bytes that the key would add, and the bytes that are left. For a group these are the
+    key's size and the size of an empty map.
+    """
+    check_entry(key, size, in_group=desk.group is not None)
+    if desk.group is not None:
+        return {"growth": len(key.encode()) + size, "room": MAP_BYTES_MAX}
+    shared = desk.node.state.shared
+    return {"growth": shared.growth(KEY + key, coded(bytes(size))) or 0, "room": shared.room}
+
+
 async def delete(desk: Desk, key: str, tree: bool = False) -> None:
     """Deletes a key, or with `tree` all that begin so."""
     if desk.group is not None:
@@ -114,6 +127,7 @@ READING: Mapping[str, Question] = {
     "doctor": doctor,
     "services": services,
     "kv-get": get,
+    "kv-check": check_put,
     "calls": calls,
     "why-call": why_call,
 }

@@ -7,16 +7,16 @@ import tarfile
 
 import pytest
 
-from gossip.servers.http.archive import unpacked
-from gossip.servers.http.reading import Refusal
+from gossip.desk.archive import SnapshotTooLarge, verify
 
 
-def test_small_files_that_are_too_large_together_are_refused() -> None:
+def test_small_files_that_are_too_large_together_are_refused(monkeypatch) -> None:
+    monkeypatch.setattr("gossip.desk.archive.STATE_BYTES_MAX", 4000)
     made = io.BytesIO()
     with tarfile.open(fileobj=made, mode="w:gz") as archive:
         for number in range(5):
             entry = tarfile.TarInfo(f"{number}")
             entry.size = 1000
             archive.addfile(entry, io.BytesIO(bytes(1000)))
-    with pytest.raises(Refusal, match="too large"):
-        unpacked(made.getvalue(), 4000)
+    with pytest.raises(SnapshotTooLarge, match="too large"):
+        verify(made.getvalue())

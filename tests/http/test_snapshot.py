@@ -6,8 +6,6 @@ import gzip
 
 import pytest
 
-from gossip.servers.http import snapshot
-
 from .client import ask, server
 
 RULE = "connect/intentions/exact?source=web&destination=db"
@@ -41,7 +39,7 @@ async def test_what_is_no_snapshot_changes_nothing(monkeypatch: pytest.MonkeyPat
         ]:
             refused = await ask(a.address, "snapshot", body)
             assert (refused.status, words in refused.text) == (400, True), refused
-        monkeypatch.setattr(snapshot, "VALUE_BYTES_MAX", 0)
+        monkeypatch.setattr("gossip.catalog.kv.VALUE_BYTES_MAX", 0)
         refused = await ask(a.address, "snapshot", saved)
         assert (refused.status, "nothing was restored" in refused.text) == (413, True)
         assert (await ask(a.address, "kv/flag?raw")).text == "1"

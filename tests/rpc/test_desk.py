@@ -108,6 +108,7 @@ async def test_http_and_commands_answer_every_question_alike() -> None:
                 "why": {"name": "b"},
                 "doctor": {},
                 "services": {"name": "web"},
+                "kv-check": {"key": "new", "size": 1},
                 "kv-get": {"key": "app/", "tree": True},
                 "calls": {},
                 "why-call": {"source": "job", "destination": "web"},

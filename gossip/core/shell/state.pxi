@@ -135,12 +135,47 @@ cdef class Records:
         cdef slice_t value_ = view_or_nil(value)
         cdef swim_t* s = self.swim._hold()
         cdef state_t* state = state_of(s)
-        cdef uint8_t[NAME_BYTES_MAX] old
-        cdef slice_t name = slice_of(old, 0)
-        cdef int result
         s.now_ns = now
         s.out = self.swim.out
-        result = write_record(s, state.shared if shared else state.own, key_, value_)
+        return self._end_write(
+            s, write_record(s, state.shared if shared else state.own, key_, value_))
+
+    def growth(self, bytes key not None, value):
+        cdef heard_t record
+        cdef swim_t* s
+        cdef const record_t* held = NULL
+        cdef int64_t growth
+        cdef bint same
+        cdef int result
+        record.key = view_of(key)
+        record.value = view_or_nil(value)
+        s = self.swim._hold()
+        record.owner = owner_name(state_of(s).shared)
+        if record.key.len <= RECORD_KEY_BYTES_MAX:
+            held = records_find(&state_of(s).records, state_of(s).shared, record.key,
+                                record_id(record.owner, record.key))
+        same = held != NULL and says_the_same(held, &record)
+        growth = RECORD_COST + record.key.len + record.value.len
+        if held != NULL:
+            growth -= <int64_t>record_bytes(held)
+        result = may_write(s, held, &record)
+        if same:
+            result = WRITE_UNKNOWN
+        elif result == WRITE_NO_ROOM:       # earlier writes of the caller may make room
+            result = WRITE_OK
+        return growth if self._end_write(s, result) else None
+
+    @property
+    def room(self):
+        cdef int64_t room = write_room(state_of(self.swim._hold()))
+        self.swim._let_go()
+        return room
+
+    cdef object _end_write(self, swim_t* s, int result):
+        """Release the lock, and raise the error of a `WriteResult`. Returns whether it is
+        WRITE_OK."""
+        cdef uint8_t[NAME_BYTES_MAX] old
+        cdef slice_t name = slice_of(old, 0)
         if result == WRITE_VALUE_OLD or result == WRITE_MANY_OLD:
             name = owner_name(find_old_peer(s))
             memcpy(old, name.ptr, name.len)

@@ -254,6 +254,12 @@ cdef const owner_t* find_old_peer(const swim_t* s) noexcept nogil:
     return NULL
 
 
+cdef inline int64_t write_room(const state_t* state) noexcept nogil:
+    """Bytes that are left for the user's writes. The rest of the limit is for the records that
+    other nodes write at the same time."""
+    return <int64_t>(RECORDS_BYTES_MAX // 8 * 7) - <int64_t>state.records.bytes
+
+
 cdef int may_write(const swim_t* s, const record_t* held, const heard_t* record) noexcept nogil:
     """Whether the user may write this record, as a `WriteResult`."""
     cdef const state_t* state = state_of(<swim_t*>s)
@@ -273,10 +279,10 @@ cdef int may_write(const swim_t* s, const record_t* held, const heard_t* record)
     texts += record.key.len + record.value.len - min(texts, before)
     if not shared and texts > RECORDS_OWN_BYTES_MAX and not planted(BUG_NO_LIMIT):
         return WRITE_TOO_MUCH
-    if state.records.bytes > RECORDS_BYTES_MAX // 8 * 7:
-        return WRITE_NO_ROOM
     if record.value.len > RECORD_VALUE_BYTES_OLD and find_old_peer(s) != NULL:
         return WRITE_VALUE_OLD
+    if write_room(state) < 0:
+        return WRITE_NO_ROOM
     if not shared and (texts > RECORDS_OWN_BYTES_OLD or (
             records_shown(own) >= RECORDS_OWN_OLD
             and (held == NULL or held.kind != RECORD_VALUE))) and find_old_peer(s) != NULL:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import json
 import random
 from collections.abc import Hashable
@@ -12,14 +13,15 @@ from urllib.parse import unquote
 from aiohttp import web
 
 import gossip
+from gossip.desk.archive import STATE_BYTES_MAX
 from gossip.servers.http import external, snapshot
 from gossip.servers.http.access import Incoming, Scope, admitted
 from gossip.servers.http.heads import Head
 from gossip.servers.http.page import Page
-from gossip.servers.http.reading import Refusal, flag, waiting
+from gossip.servers.http.reading import Refusal, flag, status_of, waiting
 from gossip.servers.http.ready import Answer
 from gossip.servers.http.requests import Pool, Reply, Request, Served, Waited, reply_of
-from gossip.servers.http.routes import ROUTES, WITH_GROUP, route, status_of
+from gossip.servers.http.routes import ROUTES, WITH_GROUP, route
 from gossip.servers.http.tokens import LEAF, Tokens
 from gossip.servers.http.wan.elsewhere import ANSWERING, NO_PATH, SHARED, Question
 
@@ -137,7 +139,7 @@ class API:
             raise Refusal(404, text)
         query, below = request.query, path.removeprefix("/v1/")
         is_state = below in snapshot.ROUTES  # as large as all keys
-        most = snapshot.STATE_BYTES_MAX if is_state else request.client_max_size
+        most = STATE_BYTES_MAX if is_state else request.client_max_size
         sent = await _received(request, most) if request.body_exists else b""
         datacenter = query.get("dc")
         if below in external.ROUTES and request.method == "PUT":
@@ -263,17 +265,15 @@ async def _received(request: web.BaseRequest, most: int) -> bytes:
     if request.headers.get("Expect", "").lower() == "100-continue":  # else curl waits a second
         await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         request.writer.output_size = 0  # the answer is still to come
-    parts: list[bytes] = []
-    size = 0
+    body = io.BytesIO()  # unlike a list of parts, it gives its content without a copy
     try:
         while True:
             async with asyncio.timeout(PART_SECONDS):
                 part = await request.content.readany()
             if not part:
-                return b"".join(parts)
-            parts.append(part)
-            size += len(part)
-            if size > most:
+                return body.getvalue()
+            body.write(part)
+            if body.tell() > most:
                 raise Refusal(413, f"the request body is too large: at most {most} bytes fit")
     except TimeoutError:
         raise Refusal(408, f"nothing more came for {PART_SECONDS:g} s") from None

@@ -167,6 +167,7 @@ async def put(pool: Pool, request: Request) -> bool:
 
 async def delete(pool: Pool, request: Request) -> bool:
     _check(pool, request)
+    pool.desk.check_joined()  # it can only delete the keys that it knows
     if flag(request.query, "recurse"):
         for number, record in enumerate(await find_all(pool, KEY + request.rest)):
             pool.shared.pop(record.key, None)

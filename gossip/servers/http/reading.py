@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, TypeVar
 
+import gossip
 from gossip._text import duration
 from gossip.catalog.blocks import Block, Dialect, Fault, Grade, read
 
@@ -32,6 +33,15 @@ class Refusal(Exception):
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
         self.status = status
+
+
+def status_of(error: Refusal | gossip.GossipError) -> int:
+    """The HTTP status of an error."""
+    if isinstance(error, Refusal):
+        return error.status
+    if isinstance(error, gossip.NoRoomError):
+        return 507
+    return 400 if isinstance(error, gossip.ArgumentError | gossip.KeyringError) else 500
 
 
 def flag(query: Mapping[str, str], name: str) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
@@ -76,6 +77,7 @@ class Pool:
         elsewhere: the way to other datacentres, if there is one.
         filled: whether folders of keys had any when they had this index.
         encodings: the JSON of instances that clients have asked for.
+        restores: the task of the restore that is running, if there is one.
     """
 
     desk: Desk
@@ -89,6 +91,7 @@ class Pool:
     elsewhere: Elsewhere | None = None
     filled: dict[str, tuple[int, bool]] = field(default_factory=dict)
     encodings: Encodings = field(default_factory=lambda: Encodings(encoded))
+    restores: set[asyncio.Task[Reply]] = field(default_factory=set)
 
     @property
     def services(self) -> Services:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-import gossip
 from gossip.servers.http import (
     agreed,
     asking,
@@ -103,10 +102,3 @@ def _refusing(method: str, methods: Iterable[str]) -> Act:
         return reply
 
     return answer
-
-
-def status_of(error: gossip.GossipError) -> int:
-    """How HTTP calls it."""
-    if isinstance(error, gossip.NoRoomError):
-        return 507
-    return 400 if isinstance(error, gossip.ArgumentError | gossip.KeyringError) else 500

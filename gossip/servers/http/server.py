@@ -125,6 +125,7 @@ class Server(Closing):
             on_leave=on_leave,
             elsewhere=elsewhere,
         )
+        self._restores = pool.restores
         self.page = Page(pool)
         self.api = API(pool, tokens, self.page)
         self._listener: Listener | None = None
@@ -192,6 +193,9 @@ class Server(Closing):
         if self._listener is not None:
             await self._listener.close()
             self._listener = None
+        for restore in [*self._restores]:
+            restore.cancel()
+            await asyncio.wait([restore])
 
     async def __aenter__(self) -> Self:
         return await self.start()

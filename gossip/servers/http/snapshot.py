@@ -3,114 +3,137 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import logging
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from itertools import chain
-from typing import Any
+from typing import Any, TypeAlias
 
 import gossip
+from gossip._text import printable
 from gossip.catalog.external import EXTERNAL
-from gossip.catalog.intentions import INTENTION
-from gossip.catalog.kv import KEY, VALUE_BYTES_MAX, coded, decoded
-from gossip.catalog.records import SERVICE
+from gossip.catalog.kv import KEY, decoded
 from gossip.consensus.errors import StepsRefused
 from gossip.consensus.kv import KV, Step
+from gossip.desk.archive import Meta, Origin, SnapshotTooLarge, pack, verify
 from gossip.servers.http.agreed import led
-from gossip.servers.http.archive import Row, packed, unpacked
 from gossip.servers.http.kv import check_place, find_all
-from gossip.servers.http.reading import Refusal, flag
+from gossip.servers.http.reading import Refusal, flag, status_of
 from gossip.servers.http.requests import Pool, Reply, Request, Routes, reply_of
+from gossip.servers.http.restore import UNFINISHED, Restore
 
-STATE_BYTES_MAX = 512 << 20
-PAGE_BYTES = 1 << 20
 AT_ONCE = 32
 """Keys that are written at the same time."""
 
+NAMES_MAX = 100
+"""Members whose names a snapshot has, so that a restore recognises the pool."""
 
-# Rows with a `key` are keys, as the group has them. Those with an `id` are sessions, and those with
-# a `record` all else that agents share.
+_Fields: TypeAlias = Mapping[str, Any]
+
+_log = logging.getLogger("gossip")
 
 
 async def _save(pool: Pool, request: Request) -> Reply:
-    rows: list[Row] = []
-    keys: Iterable[Row] = ()
-    external = {record.key: record.value for record in pool.shared.find(EXTERNAL)}
-    for key, value in {**pool.calls.book.read(), **external}.items():
-        rows.append({"record": key, "value": b64encode(value).decode()})
-    index = 1
+    pool.desk.check_joined()
+    warnings = [*_reasons_for_gaps(pool)]
+    external = {record.key: record.value for record in await find_all(pool, EXTERNAL)}
+    rows: list[_Fields] = [
+        {"record": key, "value": b64encode(value).decode()}
+        for key, value in {**pool.calls.book.read(), **external}.items()
+    ]
+    index, keys = 1, []
     if pool.group is None:
         check_place(pool)
         index = pool.shared.index_of(KEY) or 1
-        keys = await _keys_in(pool)
+        keys = await find_all(pool, KEY)
     else:
         async for page in pool.group.kv.backup(stale=flag(request.query, "stale")):
             rows += page["rows"]
             rows += page["sessions"] or ()
             index = max(index, page["index"])
-    return Reply(200, await asyncio.to_thread(packed, chain(keys, rows), index), index=index)
+    warnings = [*dict.fromkeys([*warnings, *_reasons_for_gaps(pool)])]  # a restore may have begun
+    if warnings and not (keys or rows):
+        raise Refusal(500, f"the snapshot would be empty, and {warnings[0]}")
+    for warning in warnings:
+        _log.warning("a snapshot may be incomplete: %s", warning)
+    meta = Meta(_origin(pool), warnings)
+    data = await asyncio.to_thread(pack, chain(map(_row, keys), rows), index, meta)
+    return Reply(200, data, index=index)
 
 
-async def _keys_in(pool: Pool) -> Iterator[Row]:
-    """The keys that agents have without a group. Each row is made when it is taken."""
-    return map(_row, await find_all(pool, KEY))
+def _reasons_for_gaps(pool: Pool) -> Iterator[str]:
+    """Why this agent may lack data of its pool."""
+    node = pool.services.node
+    if node.isolated or (node.config.seeds and not node.joined):
+        yield "the agent has no contact with other members of its pool"
+    if pool.calls.book.unreadable:
+        yield "the intentions are signed with a key that the agent lacks"
+    if (agent := pool.shared.get(UNFINISHED)) is not None:
+        yield f"a restore at {printable(agent.decode(errors='replace'))} has not finished"
 
 
-def _row(record: gossip.Record) -> Row:
+def _origin(pool: Pool) -> Origin:
+    node = pool.services.node
+    others = sorted(member.name for member in node.alive() if member.name != node.name)
+    return Origin(pool.datacenter, node.config.label, [node.name, *others][:NAMES_MAX])
+
+
+def _row(record: gossip.Record) -> _Fields:
     value, flags = decoded(record.value)
     data = b64encode(value).decode()
     return {"key": record.key.removeprefix(KEY), "value": data, "flags": flags}
 
 
-async def _restore(pool: Pool, request: Request) -> Any:
-    """All of it, in the place of what is there."""
+async def _restore(pool: Pool, request: Request) -> Reply:
+    """With `strict`, a snapshot that deserves a warning is refused."""
+    pool.desk.check_joined()
     if request.query.get("from") == "pool":
         return await _take_over(pool)
-    rows = await asyncio.to_thread(unpacked, request.body, STATE_BYTES_MAX)
-    keys = [row for row in rows if "key" in row]
-    shared = {row["record"]: b64decode(row["value"]) for row in rows if "record" in row}
-    rules = {key: shared.pop(key) for key in list(shared) if key.startswith(INTENTION)}
-    prefixes = [EXTERNAL]
-    if pool.group is None:
-        check_place(pool)
-        prefixes.append(KEY)
-        for row in keys:
-            value = b64decode(row["value"] or "")
-            if len(value) > VALUE_BYTES_MAX:
-                text = f"key {row['key'][:100]!a} is too large for agents without --raft"
-                raise Refusal(413, f"{text}: nothing was restored")
-            shared[KEY + row["key"]] = coded(value, row.get("flags", 0))
-    else:
-        sessions = [row for row in rows if "id" in row]
-        await pool.group.kv.restore(_pages(keys, sessions))
-    book = pool.calls.book
-    if rules != book.read():
-        book.write({**dict.fromkeys(book.read()), **rules})
-    _replace(pool, shared, prefixes)
-    return {"Keys": len(keys)}
+    while pool.restores:
+        await asyncio.wait(pool.restores)
+    # A task of its own, so that a client that disconnects does not leave half of the data.
+    task = asyncio.create_task(_check_and_write(pool, request))
+    pool.restores.add(task)
+    task.add_done_callback(pool.restores.discard)
+    task.add_done_callback(lambda _: task.cancelled() or task.exception())  # `write` has logged it
+    return await asyncio.shield(task)
 
 
-def _pages(keys: list[dict[str, Any]], sessions: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
-    """With the index of the last change, below which none may come after."""
-    yield {"sessions": sessions}
-    page: list[dict[str, Any]] = []
-    size = 0
-    for row in keys:
-        page.append({"version": 1, "created": 1, **row})  # without a group they had none
-        size += len(row["key"]) + len(row["value"] or "")
-        if size > PAGE_BYTES:
-            yield {"rows": page, "index": max(row["version"] for row in page)}
-            page, size = [], 0
-    if page:
-        yield {"rows": page, "index": max(row["version"] for row in page)}
+async def _check_and_write(pool: Pool, request: Request) -> Reply:
+    restore = Restore(pool, request.body)
+    try:
+        if pool.group is None:
+            check_place(pool)
+        warnings = [*_warnings(pool, await asyncio.to_thread(verify, request.body))]
+        await restore.check()
+        if warnings and flag(request.query, "strict"):
+            raise Refusal(409, "; ".join(warnings))
+    except (Refusal, gossip.GossipError) as error:
+        status = 413 if isinstance(error, SnapshotTooLarge) else status_of(error)
+        raise Refusal(status, f"{error}; nothing was restored") from None
+    for warning in warnings:
+        _log.warning("%s", warning)
+    await restore.write()
+    headers = {"X-Gossip-Warnings": json.dumps(warnings)} if warnings else {}
+    return replace(reply_of({"Keys": restore.keys}), headers=headers)
 
 
-def _replace(pool: Pool, records: dict[str, bytes], prefixes: list[str]) -> None:
-    there = {record.key for prefix in prefixes for record in pool.shared.find(prefix)}
-    for key in there - records.keys():
-        pool.shared.pop(key, None)
-    for key in sorted(records, key=lambda key: f"/{SERVICE}" in key):  # checks before services
-        if pool.shared.get(key) != records[key]:
-            pool.shared[key] = records[key]
+def _warnings(pool: Pool, meta: Meta) -> Iterator[str]:
+    for reason in meta.warnings[:3]:
+        yield f"the snapshot may be incomplete: when it was saved, {printable(reason[:200])}"
+    there, here = meta.origin, _origin(pool)
+    if there is None:
+        return
+    begin = "the snapshot is from another pool"
+    if there.datacenter.lower() != here.datacenter.lower():
+        yield f"{begin}: its datacenter is {there.datacenter[:100]!a}, not {here.datacenter!a}"
+    elif there.label != here.label:
+        yield f"{begin}: its label is {there.label[:100]!a}, not {here.label!a}"
+    elif {member.name for member in pool.services.node.members()}.isdisjoint(there.members):
+        names = ", ".join(ascii(name[:100]) for name in there.members[:3])
+        yield f"{begin}: none of its members, such as {names}, is a member of this one"
 
 
 async def _take_over(pool: Pool) -> Reply:
@@ -121,15 +144,15 @@ async def _take_over(pool: Pool) -> Reply:
         )
     slots, keys = asyncio.Semaphore(AT_ONCE), pool.group.kv
 
-    async def take(row: Row) -> bool:
+    async def take(row: _Fields) -> bool:
         async with slots:
             return await _taken(keys, row)
 
-    taken = await asyncio.gather(*map(take, await _keys_in(pool)))
+    taken = await asyncio.gather(*map(take, map(_row, await find_all(pool, KEY))))
     return reply_of({"Keys": sum(taken), "Newer": len(taken) - sum(taken)})
 
 
-async def _taken(keys: KV, row: Row) -> bool:
+async def _taken(keys: KV, row: _Fields) -> bool:
     try:
         await keys.carry_out([Step("cas", row["key"], b64decode(row["value"]), row["flags"])])
     except StepsRefused:  # somebody has written it since

@@ -1,0 +1,250 @@
+"""Replaces the data of a pool with a snapshot: first checks all of it, then writes.
+
+Both steps read the snapshot in slices, and let the event loop run between two slices.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import suppress
+from typing import Any, TypeVar
+
+import gossip
+from gossip.catalog.external import EXTERNAL
+from gossip.catalog.intentions import replacement_steps
+from gossip.catalog.kv import KEY, check_entry, coded
+from gossip.catalog.records import SERVICE
+from gossip.catalog.rulebooks import INTENTION
+from gossip.consensus.kv import KV, MAP_BYTES_MAX
+from gossip.desk.archive import Row, SnapshotError, read_rows
+from gossip.servers.http.reading import Refusal
+from gossip.servers.http.requests import Pool
+
+T = TypeVar("T")
+
+UNFINISHED = "restore-unfinished"
+"""The key of a shared record with the name of the agent that restores. It stays if the restore is
+interrupted, so that every agent can report that."""
+
+SLICE_ROWS = 200
+SLICE_BYTES = 1 << 18
+
+SPREAD_SECONDS = 10.0
+"""The longest wait until the written records have been sent to other members."""
+
+REPAIR_SECONDS = 3.0
+"""The wait between the two steps that replace the intentions. A member that lost a packet of the
+first step notices that after about a second, and fetches the records."""
+
+_log = logging.getLogger("gossip")
+
+
+class Restore:
+    """One restore of a verified snapshot: call `check`, then `write`.
+
+    Attributes:
+        keys: the number of keys in the snapshot, after `check`.
+    """
+
+    def __init__(self, pool: Pool, data: bytes) -> None:
+        self._pool, self._data = pool, data
+        self.keys = 0
+        self._rules: dict[str, bytes] = {}
+        self._external: dict[str, bytes] = {}
+        self._obsolete: list[str] = []  # keys of records that the snapshot lacks
+        self._shrinking: list[
+            str
+        ] = []  # keys of records whose new values are no longer than the old
+        self._added = self._freed = self._last_added = 0  # bytes of records
+        self._has_begun = False  # whether anything may have changed
+
+    async def check(self) -> None:
+        """Raises Refusal or GossipError if the pool cannot take the whole snapshot."""
+        pool = self._pool
+        self._plan(UNFINISHED, pool.here.encode(errors="replace"))
+        names = await self._check_rows()
+        changes = self._rule_changes()
+        rules = pool.calls.book.records_for(changes) if changes else {}
+        async for key, value in _paced({**rules, **self._external}.items()):
+            self._plan(key, value)
+        for prefix in (EXTERNAL, KEY) if pool.group is None else (EXTERNAL,):
+            for keys in pool.shared.scan(prefix):
+                for key in {*keys} - names:
+                    names.add(key)  # a scan can repeat a key
+                    self._obsolete.append(key)
+                    self._plan(key, None)
+                await asyncio.sleep(0)
+        # A write is accepted while any room is left, so the last one may exceed the room.
+        lacking = self._added - self._last_added - self._freed - pool.shared.room
+        if lacking > 0:
+            raise Refusal(507, f"the snapshot needs {lacking} bytes more than the members can hold")
+
+    async def _check_rows(self) -> set[str]:
+        """Returns the keys of all records in the snapshot."""
+        names, size = set[str](), 0
+        async for row in _paced_rows(self._data):
+            if row.kind == "id":
+                continue
+            name = KEY + row.name if row.kind == "key" else row.name
+            if name in names:
+                raise SnapshotError(f"the snapshot has {row.name[:100]!a} twice")
+            names.add(name)
+            if row.kind == "key":
+                self._check_key(row)
+                self.keys += 1
+                size += len(row.name.encode(errors="replace")) + len(row.value)
+            elif name.startswith(INTENTION):
+                self._rules[name] = row.value
+            elif name.startswith(EXTERNAL):
+                self._external[name] = row.value
+            else:
+                raise SnapshotError(f"this release does not know the record {name[:100]!a}")
+        if size > MAP_BYTES_MAX:
+            raise Refusal(413, f"the keys have {size} bytes, and at most {MAP_BYTES_MAX} fit")
+        return names
+
+    def _check_key(self, row: Row) -> None:
+        try:
+            check_entry(row.name, len(row.value), in_group=self._pool.group is not None)
+        except gossip.ArgumentError as error:
+            raise Refusal(413, f"key {row.name[:100]!a} does not fit: {error}") from None
+        if self._pool.group is None:
+            self._plan(KEY + row.name, _record_value(row))
+
+    def _plan(self, key: str, value: bytes | None) -> None:
+        """Checks one write of a record, and counts its bytes."""
+        try:
+            growth = self._pool.shared.growth(key, value)
+        except gossip.ArgumentError as error:
+            name = key.removeprefix(KEY)[:100]
+            raise Refusal(413, f"key {name!a} does not fit into this pool: {error}") from None
+        if growth is None:
+            return
+        if growth > 0:
+            self._added += growth
+        elif key.startswith((KEY, EXTERNAL)):
+            self._freed -= growth
+            if value is not None:
+                self._shrinking.append(key)
+        if value is not None and key.startswith(KEY):
+            self._last_added = growth if growth > 0 else len(value)
+
+    def _rule_changes(self) -> dict[str, bytes | None]:
+        stricter, looser = replacement_steps(self._pool.calls.book.read(), self._rules)
+        return stricter | looser
+
+    async def write(self) -> None:
+        """Raises Refusal, whose text says whether anything has changed."""
+        try:
+            if self._pool.group is not None:  # first, because the group can still refuse
+                await self._write_group(self._pool.group.kv)
+            self._has_begun = True
+            await self._write_records()
+        except (gossip.GossipError, asyncio.CancelledError) as error:
+            reason = str(error) or "the agent stops"
+            if isinstance(error, gossip.TimeoutExpired):
+                reason = f"No cluster leader: {reason}"  # the words that Consul's clients know
+            text = f"{reason}; nothing was restored"
+            if self._has_begun:
+                text = f"{reason}; the restore was interrupted and may be partly done: repeat it"
+                _log.error("%s", text)
+            if isinstance(error, asyncio.CancelledError):
+                raise
+            raise Refusal(500, text) from None
+
+    async def _write_group(self, kv: KV) -> None:
+        def pages() -> Iterator[dict[str, Any]]:
+            yield from map(_page, _slices(read_rows(self._data), lambda row: row.size))
+            self._has_begun = True  # the group applies all pages with the next request
+
+        await kv.restore(pages())
+
+    async def _write_records(self) -> None:
+        shared = self._pool.shared
+        if self._added > shared.room:  # otherwise deletions wait until the new data is there
+            await self._delete([*self._obsolete, *self._shrinking])
+        self._put(UNFINISHED, self._pool.here.encode(errors="replace"))
+        await self._write_rules()  # before the keys, whose packets would delay those of the rules
+        checks_first = sorted(self._external, key=lambda key: f"/{SERVICE}" in key)
+        async for key in _paced(checks_first):
+            self._put(key, self._external[key])
+        if self._pool.group is None:
+            async for row in _paced_rows(self._data):
+                if row.kind == "key":
+                    self._put(KEY + row.name, _record_value(row))
+        await self._delete([*self._obsolete, UNFINISHED])
+        await self._spread()
+
+    async def _write_rules(self) -> None:
+        book = self._pool.calls.book
+        if book.is_atomic:
+            if changes := self._rule_changes():
+                book.write(changes)
+            return
+        stricter, looser = replacement_steps(book.read(), self._rules)
+        for part in _slices(stricter.items()):
+            book.write(dict(part))
+            await self._spread()
+        # Records arrive in any order, so the other members need the first step before the second
+        # one is sent. That holds also if an interrupted restore has just written the first step.
+        if looser and self._pool.services.node.stats().serf["record_peers"]:
+            await asyncio.sleep(REPAIR_SECONDS)
+        for part in _slices(looser.items()):
+            book.write(dict(part))
+            await self._spread()
+
+    def _put(self, key: str, value: bytes) -> None:
+        shared = self._pool.shared
+        if shared.growth(key, value) is not None:  # a full pool would refuse the same value, too
+            shared[key] = value
+
+    async def _delete(self, keys: list[str]) -> None:
+        async for key in _paced(keys):
+            with suppress(KeyError):  # `pop` would copy the value
+                del self._pool.shared[key]
+
+    async def _spread(self) -> None:
+        await asyncio.sleep(0)
+        with suppress(gossip.TimeoutExpired):  # slow members fetch the records later
+            await self._pool.shared.spread(timeout=SPREAD_SECONDS)
+
+
+def _record_value(row: Row) -> bytes:
+    return coded(row.value, row.fields.get("flags", 0))
+
+
+def _page(rows: list[Row]) -> dict[str, Any]:
+    """Rows as the group takes them. Keys that were saved without a group have no versions."""
+    keys = [{"version": 1, "created": 1, **row.fields} for row in rows if row.kind == "key"]
+    return {
+        "rows": keys,
+        "sessions": [row.fields for row in rows if row.kind == "id"],
+        "index": max((key["version"] for key in keys), default=0),
+    }
+
+
+def _slices(items: Iterable[T], size_of: Callable[[T], int] = lambda _: 0) -> Iterator[list[T]]:
+    part: list[T] = []
+    size = 0
+    for item in items:
+        part.append(item)
+        size += size_of(item)
+        if len(part) >= SLICE_ROWS or size >= SLICE_BYTES:
+            yield part
+            part, size = [], 0
+    if part:
+        yield part
+
+
+async def _paced(items: Iterable[T], size_of: Callable[[T], int] = lambda _: 0) -> AsyncIterator[T]:
+    """The same items, with a turn of the event loop after each slice."""
+    for part in _slices(items, size_of):
+        for item in part:
+            yield item
+        await asyncio.sleep(0)
+
+
+def _paced_rows(data: bytes) -> AsyncIterator[Row]:
+    return _paced(read_rows(data), lambda row: row.size)

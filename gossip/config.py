@@ -13,6 +13,7 @@ from pathlib import PurePath
 from typing import Annotated, Literal, Self, TypeAlias, TypedDict, Unpack, get_args
 
 from gossip import _checks, _settings
+from gossip._pickles import added_fields
 from gossip._settings import Checked, Choice, Count, Fault, Seconds, Switch
 from gossip.errors import ConfigError
 from gossip.keys import Keys, given_keys
@@ -138,6 +139,12 @@ DEFAULT_BIND = Default(f"127.0.0.1:{DEFAULT_PORT}")
     name_rule="Limits of our own",
     heal_interval="Partition heal",
     aead="Of this implementation",
+)
+@added_fields(
+    {
+        2: "handle_signals early_gossip crash_evidence trace_file trace_payloads",
+        3: "silence_timeout",
+    }
 )
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:

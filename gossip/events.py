@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Literal, TypeAlias
 
+from gossip._pickles import added_fields
 from gossip._plain import Plain
 from gossip.errors import StateError
 from gossip.members import Address, Member
@@ -139,6 +140,7 @@ class MemberRefuted(EventBase):
     member: Member
 
 
+@added_fields({2: "cause"})
 @dataclass(frozen=True, slots=True)
 class MemberFailed(EventBase):
     """A member is marked as failed.
@@ -203,6 +205,7 @@ class NameConflict(EventBase):
     meta: bytes
 
 
+@added_fields({2: "member answer", 3: "name"})
 @dataclass(frozen=True, slots=True)
 class MessageReceived(EventBase):
     """A message that a member sent with `send`, `request` or `broadcast`.

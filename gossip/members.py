@@ -8,6 +8,7 @@ from enum import StrEnum
 from ipaddress import IPv6Address, ip_address
 from typing import Any, ClassVar, NamedTuple, Self
 
+from gossip._pickles import added_fields
 from gossip._plain import Plain
 from gossip._pydantic import Encoded, with_as_dict
 
@@ -96,6 +97,7 @@ class EncodedTags(bytes):
         return super().decode(encoding, errors)
 
 
+@added_fields({3: "silent"})
 @dataclass(frozen=True, slots=True)
 class Member(Plain):
     """A member of the pool, as this node saw it at one moment.

@@ -10,6 +10,7 @@ from pathlib import PurePath
 from typing import Annotated, Self, Unpack
 
 from gossip import _checks, _settings
+from gossip._pickles import added_fields
 from gossip._settings import RELOADS, Checked, Count, Fault, Seconds, Switch
 from gossip.config import DAY, HOUR, LOCAL, WAN, YEAR, Config, ConfigFields, Default, Tuning
 from gossip.errors import ConfigError
@@ -92,6 +93,7 @@ _COALESCING_PAIRS = (
 @_settings.settings(
     tags="Who and where", user_event_buffer="Events and queries", broadcast_timeout="Members"
 )
+@added_fields({2: "state state_path", 3: "topics"})
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeConfig(Config):
     """The settings of a `Node`: those of `Config`, and Serf's, with its names and defaults.

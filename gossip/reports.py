@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from gossip._pickles import added_fields
 from gossip._plain import Plain
 from gossip._text import printable
 from gossip.members import Address
@@ -131,6 +132,7 @@ class KeyReport(Plain):
         return "\n".join([first, *said])
 
 
+@added_fields({2: "events driver"})
 @dataclass(frozen=True, slots=True)
 class Stats(Plain):
     """Counters of a node since its start, and some present values.

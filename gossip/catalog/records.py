@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, ClassVar, TypeVar
 
+from gossip._pickles import added_fields
 from gossip._plain import Plain
 from gossip.catalog.blocks import Dialect, Grade, read
 from gossip.catalog.fields import PROXY
@@ -42,6 +43,7 @@ class Health(StrEnum):
 _WORSE = (Health.PASSING, Health.WARNING, Health.CRITICAL)
 
 
+@added_fields({3: "kind proxy native"})
 @dataclass(frozen=True, slots=True)
 class Service(Plain):
     """A service as it was registered.
@@ -113,6 +115,7 @@ _FAILED = replace(_ALIVE, status=Health.CRITICAL, output="Agent not live or unre
 _SILENT = replace(_FAILED, output="Agent does not answer")
 
 
+@added_fields({3: "silent"})
 @dataclass(frozen=True, slots=True)
 class Host(Plain):
     """A member of the pool, as the place of services.

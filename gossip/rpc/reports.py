@@ -8,6 +8,9 @@ from typing import Any
 
 from gossip._plain import Plain
 from gossip._text import printable
+
+# Pickles of release 0.2 look for these classes here.
+from gossip.desk.reports import Checkup, Path, PoolMember, Why  # noqa: F401
 from gossip.errors import GossipError, RequestError
 
 

@@ -142,14 +142,14 @@ async def _take_over(pool: Pool) -> Reply:
         raise Refusal(
             501, "there is no group that could take the keys: start the agents with --raft"
         )
-    slots, keys = asyncio.Semaphore(AT_ONCE), pool.group.kv
+    keys, records = pool.group.kv, await find_all(pool, KEY)
+    waiting = map(_row, records)
 
-    async def take(row: _Fields) -> bool:
-        async with slots:
-            return await _taken(keys, row)
+    async def take_some() -> int:
+        return sum([await _taken(keys, row) for row in waiting])
 
-    taken = await asyncio.gather(*map(take, map(_row, await find_all(pool, KEY))))
-    return reply_of({"Keys": sum(taken), "Newer": len(taken) - sum(taken)})
+    taken = sum(await asyncio.gather(*(take_some() for _ in range(AT_ONCE))))
+    return reply_of({"Keys": taken, "Newer": len(records) - taken})
 
 
 async def _taken(keys: KV, row: _Fields) -> bool:

@@ -15,7 +15,8 @@ import (
 // picture of the map, and written back in pages, which take effect together.
 
 const (
-	pageMax     = 1 << 20 // bytes of keys and values, after which a page ends
+	pageMax     = 1 << 20 // bytes of rows, after which a page ends
+	rowCost     = 256     // bytes of a row's JSON besides its key and value, at most
 	backupLife  = time.Minute
 	restoreTime = 5 * time.Minute
 )
@@ -87,7 +88,7 @@ func (s *server) readPage(id, after string) (page, error) {
 			return true
 		}
 		if found.More = size > pageMax; !found.More {
-			found.Rows, size = append(found.Rows, shown(key, e)), size+len(key)+len(e.Value)
+			found.Rows, size = append(found.Rows, shown(key, e)), size+rowCost+len(key)+len(e.Value)
 		}
 		return !found.More
 	})

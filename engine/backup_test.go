@@ -60,6 +60,20 @@ func TestABackupBringsBackKeysAndLocksAndLeavesLeadsAlone(t *testing.T) {
 	ask(t, s, "write", command{Op: "set", Key: "goes on"})
 }
 
+func TestAPageOfManyShortKeysFitsIntoAFrame(t *testing.T) {
+	s, end := alone(t, t.TempDir())
+	defer end()
+	s.machine.mu.Lock()
+	for n := range 100_000 {
+		s.machine.table.set(fmt.Sprint("k/", n), &entry{Version: 1_000_000, Created: 1_000_000})
+	}
+	s.machine.mu.Unlock()
+	first, err := s.readPage("b", "")
+	if text, _ := json.Marshal(first); err != nil || len(text) > frameMax/2 {
+		t.Fatal(err, len(text))
+	}
+}
+
 func TestARestoreThatFailedFailsAlsoWhenItIsRepeated(t *testing.T) {
 	s, end := alone(t, t.TempDir())
 	defer end()

@@ -120,7 +120,7 @@ def verify(data: bytes) -> Meta:
                 heads[entry.name] = head
             if entry.name == "state.bin":
                 digest = sha256(head)
-                while part := file.read(ROW_BYTES_MAX):
+                while part := file.read(1 << 18):
                     digest.update(part)
                 checksum = digest.hexdigest()
     if not checksum or f"{checksum}  state.bin\n".encode() not in heads.get("SHA256SUMS", b""):

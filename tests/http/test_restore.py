@@ -1,0 +1,217 @@
+"""A restore is refused whole, or runs in slices and says if it was interrupted."""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+import itertools
+import random
+import tracemalloc
+
+import pytest
+
+import gossip
+from gossip._serf.state import SharedRecords, Writable
+from gossip._tls.names import Name
+from gossip._tls.rules import decisive
+from gossip.catalog.intentions import Intention, replacement_steps
+from gossip.consensus.fences import FENCE_MAX, raised
+from gossip.desk.archive import verify
+from gossip.servers.http import restore
+from tests.waiting import until
+
+from .client import ask, server
+from .signing import SERVICE, agent, secret
+from .snapshots import key, record, rule, snapshot
+
+OLD = key("mine"), rule("*", "db", "deny"), record("external/db/node", b"{}")
+
+
+def records(served):
+    return dict(served.services.node.state.shared.items())
+
+
+@pytest.mark.parametrize(
+    ("row", "status", "words"),
+    [
+        (key("k" * 510), 413, "at most 512 bytes"),
+        (key("large", bytes(524_289)), 413, "'large'"),
+        (record("intention/" + "s" * 600, b""), 413, "at most 512 bytes"),
+        (record("external/x/node", bytes(600_000)), 413, "'external/x/node'"),
+        (key("flagged", flags=-1), 400, "row 3"),
+        (key("flagged", flags="1"), 400, "'flagged'"),
+        ({"key": "noise", "value": "not base64"}, 400, "'noise'"),
+        (key(""), 400, "row 3"),
+        (key("\ud800"), 413, "UTF-8"),
+        (key("new"), 400, "'new' twice"),
+        (record("config/limit", b"1"), 400, "'config/limit'"),
+        ({"table": "later"}, 400, "row 3"),
+        ([], 400, "row 3"),
+    ],
+)
+async def test_a_bad_last_row_is_named_and_changes_nothing(row, status, words):
+    async with server("a") as a:
+        assert (await ask(a.address, "snapshot", snapshot(*OLD))).status == 200
+        index = a.services.node.state.index
+        refused = await ask(
+            a.address, "snapshot", snapshot(key("new"), rule("a", "b", "deny"), row)
+        )
+        assert (refused.status, words in refused.text) == (status, True), refused.text
+        assert refused.text.endswith("nothing was restored\n")
+        assert a.services.node.state.index == index
+
+
+async def test_rules_that_are_too_long_for_the_signed_list_change_nothing(tmp_path):
+    async with agent("a", service_key_file=secret(tmp_path, "key", SERVICE)) as a:
+        await a.ask("kv/mine", b"1")
+        rules = [record(f"intention/s{n}/db", b"x" * 300_000) for n in range(2)]
+        assert (await a.ask("snapshot", snapshot(*rules))).status == 413
+        assert (await a.ask("kv/?keys")).json == ["mine"]
+
+
+def test_damage_anywhere_in_the_file_is_refused_or_harmless():
+    data = snapshot(*(key(f"k{n}", random.Random(n).randbytes(20)) for n in range(20)))
+    for place in range(0, len(data), 7):
+        damaged = data[:place] + bytes([data[place] ^ 0x55]) + data[place + 1 :]
+        try:
+            verify(damaged)
+        except gossip.ArgumentError:
+            continue
+        assert [*restore.read_rows(damaged)] == [*restore.read_rows(data)]
+    assert len(gzip.decompress(data)) % 512 == 0
+
+
+@pytest.fixture
+def small_pool(monkeypatch):
+    """A pool has room for 100,000 bytes, by the rule of the core."""
+    room, write = SharedRecords.room.fget, Writable._write
+
+    def write_if_room(self, name, value):
+        if value is not None and SharedRecords(self._reach).room < 0:
+            raise gossip.NoRoomError("full")
+        return write(self, name, value)
+
+    less = (1 << 28) // 8 * 7 - 100_000
+    monkeypatch.setattr(SharedRecords, "room", property(lambda self: room(self) - less))
+    monkeypatch.setattr(Writable, "_write", write_if_room)
+
+
+async def test_the_total_counts_and_replaced_keys_make_room(small_pool):
+    def keys(prefix, *sizes):
+        return snapshot(*(key(f"{prefix}{n}", bytes(size)) for n, size in enumerate(sizes)))
+
+    async with server("a") as a:
+        for prefix, *sizes in (
+            ("a", 0, 0, 60_000, 60_000),  # the last write may exceed the room
+            ("a", 60_000, 30_000, 0, 0),  # later keys make room for earlier ones
+            ("b", 60_000, 30_000, 1),
+        ):
+            assert (await ask(a.address, "snapshot", keys(prefix, *sizes))).status == 200
+            found = {name: len(value) - 8 for name, value in records(a).items()}
+            assert found == {f"kv/{prefix}{n}": size for n, size in enumerate(sizes)}
+        before = records(a)
+        refused = await ask(a.address, "snapshot", keys("c", 60_000, 60_000, 1))
+        assert (refused.status, records(a)) == (507, before)
+
+
+async def test_the_loop_runs_between_slices_and_a_client_may_disconnect(monkeypatch):
+    monkeypatch.setattr(restore, "SLICE_ROWS", 10)
+    async with server("a") as a:
+        shared = a.services.node.state.shared
+        asking = asyncio.create_task(
+            ask(a.address, "snapshot", snapshot(*(key(f"k{n}") for n in range(500))))
+        )
+        counts = [0]
+        async with asyncio.timeout(30):
+            while len(shared) < 500 or restore.UNFINISHED in shared:
+                await asyncio.sleep(0)
+                counts.append(len(shared))
+                if counts[-1]:
+                    asking.cancel()
+        assert asking.cancelled()
+        assert max(b - a for a, b in itertools.pairwise(counts)) <= 11
+
+
+async def test_a_restore_holds_few_values_in_memory_at_a_time():
+    data = snapshot(*(key(f"k{n}", bytes(100_000)) for n in range(200)))
+    async with server("a") as a:
+        tracemalloc.start()
+        try:
+            assert (await ask(a.address, "snapshot", data)).json == {"Keys": 200}
+            assert tracemalloc.get_traced_memory()[1] < 12_000_000  # the values have 20 MB
+        finally:
+            tracemalloc.stop()
+
+
+async def test_an_interrupted_restore_says_so_and_can_be_repeated(monkeypatch, caplog):
+    new, write = snapshot(key("one"), key("two"), rule("web", "db", "deny")), Writable._write
+
+    def write_but_two(self, name, value):
+        if name == b"kv/two":
+            raise gossip.NoRoomError("another member has filled the pool")
+        return write(self, name, value)
+
+    async with server("a") as a:
+        await ask(a.address, "snapshot", snapshot(*OLD))
+        with monkeypatch.context() as fault:
+            fault.setattr(Writable, "_write", write_but_two)
+            broken = await ask(a.address, "snapshot", new)
+        assert (broken.status, "interrupted" in broken.text) == (500, True)
+        assert "interrupted" in caplog.text
+        assert (await ask(a.address, "kv/?keys")).json == ["mine", "one"]  # deletions come last
+        [warning] = verify((await ask(a.address, "snapshot")).body).warnings
+        assert warning == "a restore at a has not finished"
+        assert (await ask(a.address, "snapshot", new)).json == {"Keys": 2}
+        assert (await ask(a.address, "kv/?keys")).json == ["one", "two"]
+        assert verify((await ask(a.address, "snapshot")).body).warnings == []
+
+
+async def test_no_rule_is_relaxed_until_other_members_have_had_time(monkeypatch, caplog):
+    monkeypatch.setattr(restore, "REPAIR_SECONDS", 3600)
+    monkeypatch.setattr("gossip.servers.http.connections.CLOSING", 0.01)
+    async with server("a") as a:
+        node = a.services.node
+        await ask(a.address, "snapshot", snapshot(rule("*", "db", "deny")))
+        async with server("b", node) as b:
+            await until(lambda: node.stats().serf["record_peers"])
+            new = snapshot(rule("web", "db", "deny"))
+            asking = asyncio.create_task(ask(a.address, "snapshot", new))
+            await until(lambda: "intention/web/db" in records(b))
+            await a.close()
+            await asyncio.gather(asking, return_exceptions=True)
+            assert "intention/*/db" in records(a)
+            assert "the agent stops; the restore was interrupted" in caplog.text
+
+
+def test_no_order_of_the_changes_allows_a_call_that_both_sets_of_rules_deny():
+    names = [*itertools.product(("web", "Web", "web.dc1", "api", "*"), ("db", "*"))]
+    calls = [*itertools.product(("web", "api", "other"), ("db", "cache"), (True, False))]
+    allow, deny = b'{"Action":"allow"}', b'{"Action":"deny"}'
+    rng = random.Random(1)
+
+    def some_rules():
+        chosen = rng.sample(names, rng.randrange(6))
+        return {"intention/{}/{}".format(*each): rng.choice((allow, deny, b"?")) for each in chosen}
+
+    def allowed(book):
+        rules = [Intention(*name.split("/")[1:], value == allow) for name, value in book.items()]
+        for source, destination, default in calls:
+            found = decisive(rules, Name(source, "dc1"), destination, "dc1")
+            if found.allowed if found else default:
+                yield source, destination, default
+
+    for _ in range(200):
+        old, new = some_rules(), some_rules()
+        book, permitted = dict(old), {*allowed(old), *allowed(new)}
+        for step in replacement_steps(old, new):
+            for name in rng.sample([*step], len(step)):
+                book[name] = step[name]
+                book = {name: value for name, value in book.items() if value is not None}
+                assert {*allowed(book)} <= permitted, (old, new, book)
+        assert book == new
+
+
+def test_the_margin_never_lowers_a_token_or_takes_it_past_31_bits():
+    assert raised(4) == 10_000_004
+    assert FENCE_MAX - 1000 < raised(FENCE_MAX - 1000) < FENCE_MAX - 100
+    assert raised(2**40) == 2**40

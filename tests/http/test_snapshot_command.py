@@ -1,0 +1,127 @@
+"""`gossip snapshot` says what it saved, never replaces a good file silently, and warns."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import pytest
+
+from gossip.desk.archive import read_rows
+
+from .client import ask, server
+from .signing import agent
+from .snapshots import command, key, record, rule, snapshot
+
+
+async def run(served, *words, **given):
+    return await command("snapshot", *words, "--http-addr", served.address, **given)
+
+
+async def test_save_prints_what_it_saved_with_the_address_on_either_side(tmp_path):
+    file, external = tmp_path / "snap", [record(f"external/db/{x}", b"{}") for x in ("a", "b")]
+    async with server("a") as a:
+        await ask(
+            a.address, "snapshot", snapshot(key("a"), key("b"), rule("*", "db", "deny"), *external)
+        )
+        saved = await run(a, "save", file)
+        assert saved.stdout.endswith(": 2 keys, 0 sessions, 1 intention, 1 external node\n")
+        assert (saved.stderr, file.stat().st_mode & 0o777) == ("", 0o600)
+        words = "snapshot", "--http-addr", a.address, "save", file, "--format", "json"
+        told = json.loads((await command(*words, env={"GOSSIP_HTTP_ADDR": "wrong"})).stdout)
+        assert (told["keys"], told["external_nodes"], told["bytes"]) == (2, 1, file.stat().st_size)
+
+
+async def test_an_agent_that_is_not_ready_refuses_to_read_or_replace_all_data():
+    async with agent("a") as a:
+        await a.ask("kv/mine", b"1")
+        a.context.ready = lambda: False
+        for method, path in [
+            ("GET", "snapshot"),
+            ("GET", "snapshot?stale"),
+            ("PUT", "snapshot"),
+            ("PUT", "snapshot?from=pool"),
+            ("DELETE", "kv/?recurse"),
+            ("GET", "gossip/kv-get?key=&tree"),
+        ]:
+            refused = await a.ask(path, snapshot() if method == "PUT" else None, method=method)
+            assert (refused.status, "If no other agent is left" in refused.text) == (500, True), (
+                path
+            )
+        assert "kv/mine" in a.node.state.shared
+
+
+async def test_an_agent_that_has_given_up_on_its_seeds_saves_no_empty_snapshot(
+    tmp_path, monkeypatch
+):
+    file = tmp_path / "snap"
+    file.write_bytes(good := snapshot(key("good")))
+    async with server("seed") as seed, server("a", seed.services.node) as a:
+        monkeypatch.setattr("gossip.Node.joined", False)
+        refused = await run(a, "save", file)
+        assert (refused.exit_code, "no contact" in refused.stderr) == (1, True)
+        assert file.read_bytes() == good
+        await ask(a.address, "kv/some", b"1")
+        assert "WARNING: the snapshot may be incomplete" in (await run(a, "save", file)).stderr
+        assert (tmp_path / "snap.old").read_bytes() == good
+        assert "WARNING: the snapshot may be incomplete" in (await run(a, "restore", file)).stderr
+
+
+async def test_empty_snapshots_leave_the_last_good_one_beside_the_file(tmp_path):
+    file = tmp_path / "snap"
+    file.write_bytes(good := snapshot(key("good")))
+    async with server("a") as a:
+        for _night in range(2):
+            saved = await run(a, "save", file)
+            assert (saved.exit_code, "WARNING: the snapshot is empty" in saved.stderr) == (0, True)
+            assert [*read_rows(file.read_bytes())] == []
+            assert (tmp_path / "snap.old").read_bytes() == good
+
+
+@pytest.mark.parametrize(
+    ("name", "settings", "words"),
+    [("b", {}, "such as 'a'"), ("a", {"label": "test"}, "its label is '', not 'test'")],
+)
+async def test_a_snapshot_of_another_pool_needs_a_yes_only_at_a_terminal(
+    tmp_path, monkeypatch, name, settings, words
+):
+    file = tmp_path / "snap"
+    async with server("a") as a, server(name, **settings) as other:
+        await ask(a.address, "kv/new", b"1")
+        await run(a, "save", file)
+        for is_terminal, more, typed, keys in [
+            (False, (), "", ["new"]),
+            (True, (), "n\n", ["mine", "new"]),
+            (True, (), "y\n", ["new"]),
+            (True, ("--yes",), "", ["new"]),
+        ]:
+            monkeypatch.setattr("gossip.cli.snapshot._at_terminal", lambda at=is_terminal: at)
+            await ask(other.address, "kv/mine", b"1")
+            done = await run(other, "restore", file, *more, input=typed)
+            assert (done.exit_code, done.stderr.count(words)) == (typed == "n\n", 1), done.stderr
+            assert (await ask(other.address, "kv/?keys")).json == keys
+        own = await run(a, "restore", file)
+        assert (own.exit_code, own.stderr) == (0, "")
+
+
+@pytest.mark.parametrize(
+    ("verb", "answer", "words"),
+    [
+        ("restore", b"", "the restore was interrupted"),
+        ("save", b"HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nhalf", "nothing was saved"),
+        ("save", b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>", "not a snapshot"),
+    ],
+)
+async def test_a_broken_answer_is_reported_and_leaves_the_file(tmp_path, verb, answer, words):
+    file = tmp_path / "snap"
+    file.write_bytes(good := snapshot(key("good")))
+
+    async def serve(reader, writer):
+        await reader.readuntil(good if verb == "restore" else b"\r\n\r\n")
+        writer.write(answer)
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as listener:
+        address = f"127.0.0.1:{listener.sockets[0].getsockname()[1]}"
+        done = await command("snapshot", verb, file, "--http-addr", address)
+    assert (done.exit_code > 0, words in done.stderr, file.read_bytes()) == (True, True, good)

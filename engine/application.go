@@ -41,6 +41,7 @@ type beginning struct {
 	Expect    int      `json:"expect"`
 	Patience  float64  `json:"patience"`
 	Parent    int      `json:"parent"`
+	Peers     []peer   `json:"peers"`
 }
 
 type begun struct {
@@ -87,6 +88,9 @@ func (a *application) answer(ctx context.Context, op string, body json.RawMessag
 	case "peers":
 		var peers []peer
 		if err := json.Unmarshal(body, &peers); err != nil {
+			return nil, err
+		}
+		if err := s.refuseCopy(peers); err != nil {
 			return nil, err
 		}
 		s.network.know(peers)
@@ -200,6 +204,9 @@ func (a *application) start(b beginning) (any, error) {
 	if err != nil {
 		return nil, faultf("folder", "%s", err)
 	}
+	if err := folder.refuseMarked(); err != nil {
+		return nil, err
+	}
 	if folder.emptied {
 		log.Warn("raft.db was empty, so this is a new member of its group", "folder", b.Directory)
 	}
@@ -216,6 +223,7 @@ func (a *application) start(b beginning) (any, error) {
 		founding: &founding{name: b.Name, id: who.ID, who: who, keep: folder.keep},
 		folder:   folder, machine: newMachine(), log: log, ctx: a.ctx, expect: b.Expect,
 		patience: time.Duration(b.Patience * float64(time.Second)), begun: make(chan struct{}),
+		started: time.Now(),
 	}
 	s.network = &network{
 		listener: listener, trust: trust, founding: s.founding, log: log, answer: s.answerOther,
@@ -230,6 +238,9 @@ func (a *application) start(b beginning) (any, error) {
 	}
 	if err := s.begin(); err != nil {
 		return nil, faultf("folder", "folder %s cannot be used: %s", b.Directory, err)
+	}
+	if err := s.refuseCopy(b.Peers); err != nil {
+		return nil, err
 	}
 	a.server = s
 	go s.network.listen()

@@ -94,19 +94,31 @@ type identity struct {
 
 var identityKey = []byte("gossip-identity")
 
+// identity gives a folder that has none a new one.
 func (f *folder) identity() (identity, error) {
+	who, err := f.storedIdentity()
+	if err == nil && who.ID == "" {
+		who.ID = newID()
+		err = f.keep(who)
+	}
+	return who, err
+}
+
+func (f *folder) storedIdentity() (who identity, err error) {
 	data, err := f.store.Get(identityKey)
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		var id [8]byte
-		rand.Read(id[:])
-		fresh := identity{ID: hex.EncodeToString(id[:])}
-		return fresh, f.keep(fresh)
+		return who, nil
 	}
-	var known identity
 	if err == nil {
-		err = json.Unmarshal(data, &known)
+		err = json.Unmarshal(data, &who)
 	}
-	return known, err
+	return who, err
+}
+
+func newID() string {
+	var id [8]byte
+	rand.Read(id[:])
+	return hex.EncodeToString(id[:])
 }
 
 func (f *folder) keep(who identity) error {

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"strconv"
 )
 
 var version = "of a checkout" // setup.py sets that of the package
@@ -19,9 +20,15 @@ func main() {
 		fmt.Println("gossip-raft", version)
 		return
 	}
-	if len(os.Args) == 3 && (os.Args[1] == "look" || os.Args[1] == "recover") {
-		found, err := guarded(os.Args[2], func() (remains, error) {
-			return look(os.Args[2], os.Args[1] == "recover")
+	if len(os.Args) >= 3 && (os.Args[1] == "look" || os.Args[1] == "recover") { // FOLDER [MARGIN]
+		found, err := guarded(os.Args[2], func() (found remains, err error) {
+			var margin uint64
+			if len(os.Args) > 3 {
+				if margin, err = strconv.ParseUint(os.Args[3], 10, 31); err != nil {
+					return found, err
+				}
+			}
+			return look(os.Args[2], os.Args[1] == "recover", margin)
 		})
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)

@@ -49,7 +49,8 @@ type network struct {
 	lines map[string]*line
 }
 
-// know takes over what gossip says. An address is kept when its server is not seen any more.
+// know takes over what gossip says. An address is kept when its server is not seen any more. Of
+// several members with one id, the one that had it keeps it while it is alive.
 func (n *network) know(peers []peer) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -57,8 +58,11 @@ func (n *network) know(peers []peer) {
 		p.Alive = false
 		n.peers[id] = p
 	}
+	before := maps.Clone(n.peers)
 	for _, p := range peers {
-		n.peers[p.ID] = p
+		if p.ID != n.founding.id && (!n.peers[p.ID].Alive || (p.Alive && p.Name == before[p.ID].Name)) {
+			n.peers[p.ID] = p
+		}
 	}
 }
 
@@ -199,6 +203,10 @@ func (n *network) dial(kind, id string, timeout time.Duration) (net.Conn, error)
 	if !known {
 		return nil, fmt.Errorf("gossip does not know where server %s is", id)
 	}
+	return n.dialPeer(kind, to, timeout)
+}
+
+func (n *network) dialPeer(kind string, to peer, timeout time.Duration) (net.Conn, error) {
 	conn, err := net.DialTimeout("tcp", to.Address, min(timeout, dialTime))
 	if err != nil {
 		return nil, err

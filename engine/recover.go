@@ -1,10 +1,12 @@
 package main
 
 import (
-	"crypto/rand"
-	"encoding/hex"
+	"errors"
 	"fmt"
+	"maps"
+	"math"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -22,11 +24,14 @@ type remains struct {
 	Index  uint64    `json:"index"`
 	Term   uint64    `json:"term"`
 	Newest time.Time `json:"newest"` // when the last entry was written, if that is known
+
+	logged uint64 // entries after the newest snapshot
 }
 
-// look reads a folder that no engine uses, and with `really` makes a group of it.
-func look(path string, really bool) (found remains, err error) {
-	if _, err := os.Stat(path); err != nil {
+// look reads a folder that no engine uses. With `really` it makes a group of it, whose fencing tokens
+// are higher by the margin.
+func look(path string, really bool, margin uint64) (found remains, err error) {
+	if err := hasLog(path); err != nil {
 		return found, err
 	}
 	f, err := openFolder(path)
@@ -34,7 +39,7 @@ func look(path string, really bool) (found remains, err error) {
 		return found, err
 	}
 	defer f.store.Close()
-	who, err := f.identity()
+	who, err := f.storedIdentity()
 	if err != nil {
 		return found, err
 	}
@@ -49,7 +54,8 @@ func look(path string, really bool) (found remains, err error) {
 	settings := raft.DefaultConfig()
 	settings.LocalID, settings.Logger = raft.ServerID(who.ID), log
 	_, nowhere := raft.NewInmemTransport(raft.ServerAddress(who.ID))
-	now, err := raft.GetConfiguration(settings, newMachine(), f.store, f.store, snapshots, nowhere)
+	saved := newMachine()
+	now, err := raft.GetConfiguration(settings, saved, f.store, f.store, snapshots, nowhere)
 	if err != nil {
 		return found, err
 	}
@@ -62,9 +68,15 @@ func look(path string, really bool) (found remains, err error) {
 	if err := found.end(f, snapshots); err != nil || !really {
 		return found, err
 	}
-	var id [8]byte
-	rand.Read(id[:])
-	if err := f.keep(identity{ID: who.ID, Group: hex.EncodeToString(id[:])}); err != nil {
+	highest := found.Index
+	for _, e := range saved.under("") { // each later entry of the log can add one
+		highest = max(highest, e.Locks+found.logged)
+	}
+	if highest <= math.MaxInt32 && margin > math.MaxInt32-highest {
+		return found, fmt.Errorf("fencing tokens have reached %d, and a margin of %d would take them "+
+			"past 31 bits: give a smaller --margin; nothing was changed", highest, margin)
+	}
+	if err := f.keep(identity{ID: who.ID, Group: newID()}); err != nil {
 		return found, err
 	}
 	alone := raft.Configuration{Servers: []raft.Server{
@@ -72,7 +84,61 @@ func look(path string, really bool) (found remains, err error) {
 	}}
 	settings = raft.DefaultConfig()
 	settings.LocalID, settings.Logger = raft.ServerID(who.ID), log
-	return found, raft.RecoverCluster(settings, newMachine(), f.store, f.store, snapshots, nowhere, alone)
+	err = raft.RecoverCluster(settings, raisedLocks{newMachine(), margin}, f.store, f.store,
+		raisedIndex{snapshots, margin}, nowhere, alone)
+	if err != nil {
+		return found, err
+	}
+	if err := os.Remove(filepath.Join(path, copyMark)); !errors.Is(err, os.ErrNotExist) {
+		return found, err
+	}
+	return found, nil
+}
+
+// hasLog refuses a folder in which openFolder would begin a new log.
+func hasLog(path string) error {
+	file, err := os.Stat(filepath.Join(path, "raft.db"))
+	if err == nil && file.Size() == 0 {
+		return fmt.Errorf("raft.db in folder %s is empty: there is nothing to recover", path)
+	}
+	if !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	if below, _ := filepath.Glob(filepath.Join(path, "*", "raft.db")); len(below) > 0 {
+		return fmt.Errorf("folder %s has no raft.db: did you mean %s?", path, filepath.Dir(below[0]))
+	}
+	return fmt.Errorf("folder %s has no raft.db: give the folder of the agent's --raft", path)
+}
+
+// A recovery ends in one snapshot. The next two types put the margin into it, so no crash leaves a
+// group without the margin, and engines of every release take it over as they take any snapshot.
+
+// raisedIndex lets the log go on at a higher index. The fence of a lead is an index of the log.
+type raisedIndex struct {
+	raft.SnapshotStore
+	margin uint64
+}
+
+func (r raisedIndex) Create(version raft.SnapshotVersion, index, term uint64,
+	servers raft.Configuration, serversIndex uint64, transport raft.Transport,
+) (raft.SnapshotSink, error) {
+	return r.SnapshotStore.Create(version, index+r.margin, term, servers, serversIndex, transport)
+}
+
+// raisedLocks raises the token of Consul's clients, LockIndex, of each key that was ever locked.
+type raisedLocks struct {
+	*machine
+	margin uint64
+}
+
+func (r raisedLocks) Snapshot() (raft.FSMSnapshot, error) {
+	for key, e := range maps.Collect(r.under("")) {
+		if e.Locks > 0 {
+			e.Locks += r.margin
+			r.table.set(key, &e)
+		}
+	}
+	return r.machine.Snapshot()
 }
 
 // end finds the last entry, in the log or in the newest snapshot.
@@ -92,6 +158,7 @@ func (r *remains) end(f *folder, snapshots raft.SnapshotStore) error {
 	if err := f.store.GetLog(last, &entry); err != nil {
 		return err
 	}
+	r.logged = entry.Index - r.Index
 	r.Index, r.Term, r.Newest = entry.Index, entry.Term, entry.AppendedAt
 	return nil
 }

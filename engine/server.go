@@ -36,6 +36,7 @@ type server struct {
 	ctx      context.Context
 	expect   int
 	patience time.Duration
+	started  time.Time
 
 	mu      sync.Mutex
 	raft    *raft.Raft
@@ -192,6 +193,19 @@ func (s *server) stillWants(founder peer) (wants bool, err error) {
 type standing struct {
 	Applied uint64 `json:"applied"`
 	Last    uint64 `json:"last"`
+
+	// What tells a copy from its original.
+	ID      string        `json:"id"`
+	Serving bool          `json:"serving"` // it has heard of a commit since it started
+	Uptime  time.Duration `json:"uptime"`
+}
+
+func (s *server) standing() standing {
+	now := standing{ID: s.id, Uptime: time.Since(s.started)}
+	if r := s.running(); r != nil {
+		now.Applied, now.Last, now.Serving = r.AppliedIndex(), r.LastIndex(), r.CommitIndex() > 0
+	}
+	return now
 }
 
 // answerOther answers another engine.
@@ -208,10 +222,7 @@ func (s *server) answerOther(ctx context.Context, op string, body json.RawMessag
 	case "wants":
 		return s.wants(), nil
 	case "standing":
-		if r := s.running(); r != nil {
-			return standing{r.AppliedIndex(), r.LastIndex()}, nil
-		}
-		return standing{}, nil
+		return s.standing(), nil
 	}
 	return s.asLeader(ctx, op, body)
 }

@@ -55,7 +55,7 @@ func (s *server) look(r *raft.Raft, servers []raft.Server, seen map[raft.ServerI
 		go func() {
 			a := answer{id: each.ID}
 			if string(each.ID) == s.identity().ID {
-				a.is = standing{r.AppliedIndex(), r.LastIndex()}
+				a.is = s.standing()
 			} else {
 				a.err = s.askOther(string(each.ID), "standing", nil, &a.is)
 			}

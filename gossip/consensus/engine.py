@@ -72,7 +72,8 @@ class Engine:
         self._process: asyncio.subprocess.Process | None = None
         self._words: asyncio.Task[bytes] | None = None
         self._ready = asyncio.Event()
-        self._closed = self._full = False
+        self._closed = ""  # why
+        self._full = False
         self._watching: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -173,7 +174,7 @@ class Engine:
         while True:
             await self._ready.wait()
             if self._closed:
-                raise ClosedError("the group is closed")
+                raise ClosedError(self._closed)
             line = self._line
             assert line is not None
             try:
@@ -182,13 +183,13 @@ class Engine:
                 if line is self._line and not self._closed:
                     self._ready.clear()
 
-    async def close(self) -> None:
-        """The engine hands on what it has, and ends."""
+    async def close(self, why: str = "the group is closed") -> None:
+        """The engine hands on what it has, and ends. why: the text of later ClosedErrors."""
         if self._watching is not None:
             self._watching.cancel()
             await asyncio.wait({self._watching})
         await self._stop()
-        self._closed = True
+        self._closed = why
         self._ready.set()  # for those that wait for an engine
 
     async def _stop(self) -> None:

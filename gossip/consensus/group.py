@@ -29,6 +29,7 @@ from gossip.consensus.engine import Engine
 from gossip.consensus.errors import Conflict, Unfinished
 from gossip.consensus.kv import KV
 from gossip.consensus.lead import Lead, Leads
+from gossip.consensus.line import Fault
 from gossip.consensus.map import Map
 from gossip.consensus.pool import CHANGES, Servers, say, tag_of
 from gossip.consensus.requests import Requests
@@ -143,6 +144,7 @@ class Group(Closing):
         self._tasks: set[asyncio.Task[Any]] = set()
         self._began = False
         self._closing = False
+        self._is_copy = False
         self.map = Map(self._requests)
         self.presence = Presence(self._requests, node.name)  # this and kv: for the HTTP API
         self.kv = self.keys = KV(self._requests, self.presence, node.name)  # `keys`: as it was
@@ -155,12 +157,13 @@ class Group(Closing):
         On a full disk it logs an error, and starts the engine when there is room.
 
         Raises:
-            EngineError: the folder cannot be used.
+            EngineError: the folder cannot be used, or is a copy of another member's.
             BindError: the port cannot be used.
         """
         if self._began:
             raise StateError("a group can be started once; make another one")
         self._began = True
+        self._servers.reset(self._node.members())
         await self._engine.start()
         return self
 
@@ -209,6 +212,7 @@ class Group(Closing):
             "expect": self._expect,
             "patience": self._replace_after,
             "parent": os.getpid(),
+            "peers": self._servers.peers,  # one of them may run from the original of this folder
         }
 
     async def _begun(self, answer: dict[str, Any]) -> None:
@@ -222,7 +226,7 @@ class Group(Closing):
         self._background(self._tell_peers())
 
     async def _say(self) -> None:
-        value = tag_of(self._port, self._id, self._status.group)
+        value = None if self._is_copy else tag_of(self._port, self._id, self._status.group)
         try:
             await say(self._node, self._tag, value)
         except (TimeoutExpired, StateError):
@@ -232,8 +236,7 @@ class Group(Closing):
             _log.error(text, self._node.name, error)
 
     def _hear(self, state: dict[str, Any]) -> None:
-        before = self._status
-        self._status = GroupStatus(
+        status = GroupStatus(
             state["group"],
             state["leader"],
             state["term"],
@@ -241,6 +244,10 @@ class Group(Closing):
             state["missing"],
             state["process"],
         )
+        self._set_status(status)
+
+    def _set_status(self, status: GroupStatus) -> None:
+        before, self._status = self._status, status
         if self._status.group != before.group:
             self._background(self._say())
         if self._status.leader != before.leader:
@@ -260,7 +267,21 @@ class Group(Closing):
 
     async def _tell_peers(self) -> None:
         async with self._telling:  # the engine may carry out two requests in any order
-            await self._engine.ask("peers", self._servers.peers)
+            try:
+                await self._engine.ask("peers", self._servers.peers)
+            except Fault as fault:
+                if fault.code != "copy":
+                    raise
+                await self._withdraw(str(fault))
+
+    async def _withdraw(self, why: str) -> None:
+        """Ends the engine for good: a member that has just appeared has the original folder."""
+        _log.error("%s: its Raft engine stops: %s", self._node.name, why)
+        self._is_copy = True
+        self._background(self._say())
+        self._sessions.end(why)
+        await self._engine.close(why)
+        self._set_status(GroupStatus(missing=why))
 
     async def _follow_pool(self) -> None:
         async for event in self._node.events(*CHANGES):

@@ -77,14 +77,17 @@ class Servers:
         before = dict(self._by_name)
         match event:
             case MembersSnapshot(members):
-                self._by_name.clear()
-                for member in members:
-                    self._look(member)
+                self.reset(members)
             case MemberReaped(member):
                 self._by_name.pop(member.name, None)
             case MemberJoined() | MemberUpdated() | MemberFailed() | MemberLeft():
                 self._look(self._newest(event.member.name) or event.member)
         return self._by_name != before
+
+    def reset(self, members: Iterable[Member]) -> None:
+        self._by_name.clear()
+        for member in members:
+            self._look(member)
 
     def _look(self, member: Member) -> None:
         peer = None if member.name == self._own else peer_of(member, self._tag)

@@ -12,6 +12,7 @@ from pathlib import Path, PurePath
 from gossip._plain import Plain
 from gossip.consensus.engine import find
 from gossip.consensus.errors import EngineError
+from gossip.consensus.fences import FENCE_MARGIN
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,8 +22,9 @@ class Remains(Plain):
     Attributes:
         group: the id of its group.
         voters: how many servers voted in it.
-        index: the last entry of its log. Of several folders the one with the highest has most.
-        term: Raft's term of that entry.
+        index: the last entry of its log.
+        term: Raft's term of that entry. Of several folders, the one with the highest term has most;
+            the index decides only between equal terms. A deposed leader can have a longer log.
         newest: when that entry was written, as text; empty if it is not known.
     """
 
@@ -33,13 +35,23 @@ class Remains(Plain):
     newest: str
 
 
-def look(folder: str | PurePath, *, recover: bool = False) -> Remains:
-    """Looks into the folder of an engine that does not run. recover: makes it a group of its own.
+def look(folder: str | PurePath, *, recover: bool = False, margin: int = FENCE_MARGIN) -> Remains:
+    """Looks into the folder of an engine that does not run. recover: makes it a group of its own,
+    whose fencing tokens are higher by `margin`.
 
     Raises EngineError: no engine is installed, or the folder cannot be used.
     """
     order = [find(), "recover" if recover else "look", str(folder)]
-    done = subprocess.run(order, capture_output=True, text=True, check=False)
+    if recover and margin:
+        order.append(str(margin))
+    done = subprocess.run(
+        order, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
+    )
+    if "not by hand" in done.stderr:  # what an engine says to an argument that it does not know
+        raise EngineError(
+            "this Raft engine is too old to raise fencing tokens: update gossip-raft, or give "
+            "--margin 0 if nothing checks them; nothing was changed"
+        )
     if done.returncode:
         raise EngineError(done.stderr.strip() or f"the engine ended with {done.returncode}")
     if recover and os.geteuid() == 0:

@@ -22,6 +22,7 @@ from typing import Any
 from tests.interop.engine.pool import KEY, PACKAGES, ROOT, SITE, last
 from tests.interop.history import client
 from tests.interop.history.check import Call, wrong_answers, wrong_end
+from tests.interop.history.recovery import recovered
 from tests.interop.lab.cable import Cable, Side
 
 WITHIN = 90.0
@@ -274,6 +275,7 @@ FAULTS: Mapping[str, Fault] = {
     "replaced": replaced,
     "full-start": started_full,
     "wiped": wiped,
+    "recovered": recovered,
     "engine": engine_killed,
     "all-killed": all_killed,
     "most-stopped": most_stood_still,

@@ -16,3 +16,13 @@ for release in a2b70cd e8e75fa d305b21; do
     mv "$source/site" "$site"
     rm -rf "$source"
 done
+
+# The Raft engine of the last release, for groups in which it votes beside today's.
+engine=build/engine/d305b21
+if ! test -d "$engine"; then
+    source=$(mktemp -d)
+    git archive d305b21 engine LICENSE gossip/_version.py | tar -x -C "$source"
+    (cd "$source/engine" && "${PYTHON:-python3}" setup.py -q build --build-lib ../site)
+    mkdir -p build/engine
+    mv "$source/site" "$engine"
+fi

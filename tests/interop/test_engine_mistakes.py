@@ -1,0 +1,150 @@
+"""What an operator can do to Raft folders: recover one, copy one, name a wrong one."""
+
+import asyncio
+import shutil
+import signal
+import tempfile
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from gossip.consensus.fences import FENCE_MARGIN, FENCE_MAX
+from tests.interop.engine.pool import PACKAGES, ROOT, SITE, WITHIN, pool
+from tests.interop.lab.addresses import Network
+from tests.interop.lab.agent import GOSSIP, Agent
+from tests.interop.lab.agents import process
+
+OLD_ENGINE = ROOT / "build/engine/d305b21"
+
+
+async def command(*words, engine=SITE):
+    """The exit code of `gossip`, and what it printed."""
+    begin = "env", f"PYTHONPATH={PACKAGES}:{engine}", *GOSSIP[2:]
+    async with asyncio.timeout(WITHIN), process(*begin, *map(str, words)) as ended:
+        said = (await ended.communicate())[0].decode()
+    return ended.returncode, said
+
+
+async def fence_of(member, name):
+    await member.call("lead", name=name)
+    return (await member.saw("leads", WITHIN, name=name)).fields["fence"]
+
+
+async def crash(member):
+    await member.crash()
+    await member.close()
+
+
+@pytest.mark.cell(6, seconds=40)
+async def test_fences_grow_through_a_recovery_among_voters_of_the_last_release():
+    settings = {"site": OLD_ENGINE, "replace_after": 1.0}
+    async with pool(3, **settings) as made:
+        survivor = await made.led()  # it has every write
+        second, third = (each for each in made.members.values() if each is not survivor)
+        version = await survivor.call("set", key="kept", value="1")
+        await crash(survivor)
+        highest = max([await fence_of(second, f"job-{n}") for n in range(10)])
+        for member in second, third:
+            await crash(member)
+            shutil.rmtree(member.directory)
+
+        recover = "recover", "--yes", survivor.directory
+        code, said = await command(*recover, engine=OLD_ENGINE)
+        assert (code, "too old to raise fencing tokens" in said) == (1, True)
+        code, said = await command(*recover, "--margin", FENCE_MAX)
+        assert (code, "past 31 bits" in said) == (1, True)
+        assert (await command(*recover))[0] == 0
+
+        survivor = await made.start(int(survivor.name[-1]), replace_after=1.0)
+        second, _ = [await made.start(int(each.name[-1]), **settings) for each in (second, third)]
+        first = await fence_of(survivor, "job-9")
+        assert highest < FENCE_MARGIN < first < FENCE_MARGIN + 100
+        await second.status(lambda status: len(status["voters"]) == 3)
+        await crash(survivor)  # an old engine leads now
+        assert await fence_of(second, "job-0") > first
+        assert await second.call("get", key="kept") == ["1", version]
+
+
+@pytest.mark.cell(1)
+async def test_recover_leaves_a_wrong_folder_as_it_is_and_names_the_right_one():
+    with tempfile.TemporaryDirectory() as place:
+        code, said = await command("recover", "--yes", place)
+        assert (code, "has no raft.db" in said) == (1, True)
+        assert not [*Path(place).iterdir()]
+        file = Path(place, "raft/raft.db")
+        file.parent.mkdir()
+        file.touch()
+        assert f"did you mean {file.parent}?" in (await command("recover", place))[1]
+        assert "is empty" in (await command("recover", file.parent))[1]
+        assert sorted(Path(place).rglob("*")) == [file.parent, file]
+        assert file.read_bytes() == b""
+
+
+@pytest.mark.cell(5, seconds=30)
+async def test_a_copied_folder_is_refused_and_stays_out_when_its_original_is_down():
+    with tempfile.TemporaryDirectory() as place, closing(Network()) as network:
+        home, join = Path(place), f"--join={network.host(1)}"
+
+        def agent(name, number, folder, *options):
+            raft = f"--raft={home / folder}", "--raft-expect=2"
+            return Agent(name, network.host(number), home, *raft, *options)
+
+        a, b = agent("a", 1, "a.raft"), agent("b", 2, "b.raft", join)
+        early, late = agent("early", 3, "early.raft", join), agent("late", 4, "late.raft")
+        renamed = agent("renamed", 5, "b.raft", join)
+        try:
+            await a.start()
+            await b.start()
+            await b.says("kv/k", body=b"1")
+            await b.stop()
+            for copy in early, late:
+                shutil.copytree(home / "b.raft", home / f"{copy.name}.raft")
+            await b.start()
+            await b.says("kv/k", body=b"2")
+            voters = (await a.says("status/peers")).json
+
+            refusal = "is a copy of the Raft folder of b"
+            code, said = await command("agent", *early.options)
+            assert (code, refusal in said) == (2, True), said
+
+            await late.start()  # it meets its original only now
+            await late.says(f"agent/join/{network.host(1)}", body=b"")
+            await late.until("a refusal", WITHIN, lambda: refusal in late.report() or None)
+            await a.says("kv/k", body=b"3")
+            assert (await a.says("status/peers")).json == voters
+            await late.stop()
+
+            b.signal(signal.SIGQUIT)  # the pool takes it for alive a while longer
+            await b.ended(WITHIN)
+            code, said = await command("agent", *late.options, join)
+            assert (code, refusal in said) == (2, True), said
+            await renamed.start()
+            assert (await renamed.says("kv/k?raw")).text == "3"
+        except BaseException:
+            print(*(each.report() for each in (a, b, late, renamed)))
+            raise
+        finally:
+            await asyncio.gather(*(each.close() for each in (a, b, late, renamed)))
+
+
+@pytest.mark.cell(3, seconds=15)
+@pytest.mark.parametrize(
+    "release", [PACKAGES, ROOT / "build/peers/released/d305b21"], ids=["main", "0.3.0"]
+)
+async def test_a_second_agent_on_a_data_folder_stops_and_a_crash_frees_the_folder(release):
+    with tempfile.TemporaryDirectory() as place, closing(Network()) as network:
+        first = Agent("first", network.host(1), Path(place))
+        data = f"--data-dir={first.folder / 'data'}"
+        second = Agent("second", network.host(2), Path(place), data)
+        try:
+            older = "env", f"PYTHONPATH={release}", GOSSIP[2], "-P", *GOSSIP[3:]
+            await first.begin([*older, "agent", *first.options], first.started)
+            await first.says("agent/service/register", body={"Name": "db"})
+            code, said = await command("agent", *second.options)
+            assert (code, "is used by another agent" in said) == (2, True), said
+            await first.close()
+            await second.start()
+            assert [*(await second.says("agent/services")).json] == ["db"]
+        finally:
+            await asyncio.gather(first.close(), second.close())

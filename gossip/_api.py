@@ -18,6 +18,7 @@ from gossip.config import NameRule as NameRule
 from gossip.config import Tuning as Tuning
 from gossip.errors import ArgumentError as ArgumentError
 from gossip.errors import BindError as BindError
+from gossip.errors import ClockError as ClockError
 from gossip.errors import ClosedError as ClosedError
 from gossip.errors import ConfigError as ConfigError
 from gossip.errors import ForkedError as ForkedError

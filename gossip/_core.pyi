@@ -585,14 +585,14 @@ class Records:
     """
 
     def __new__(cls, swim: Swim, clock: int, now: int) -> Self: ...
-    def follow(self, clock: int, now: int) -> bool:
-        """Follows the wall clock if it is by now more than a minute later than was to be expected:
-        it was wrong at the start, or the machine slept. Returns whether it was."""
+    def follow(self, clock: int, now: int, behind: bool) -> bool:
+        """Follows the wall clock if it was corrected, or if the machine slept. Returns whether it
+        did. behind: a member's clock is far ahead, so a jump of a minute forward is enough."""
 
     def put(self, key: bytes, value: bytes | None, shared: bool, now: int) -> bool:
         """Writes or deletes (None) a record of this node, or a shared one. Returns whether there
-        was one to delete. Raises ValueError if it is too long, RuntimeError if there are too many;
-        then nothing has changed."""
+        was one to delete. Raises ValueError if it is too long, RuntimeError if there are too many,
+        PermissionError if the clock of this node is wrong; then nothing has changed."""
 
     def load(self, rows: Iterable[tuple[bytes, bytes | None, bytes]], now: int) -> None:
         """Adds shared records from a file: key, value, stamp. Raises ValueError if a row is not a

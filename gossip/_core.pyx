@@ -117,6 +117,7 @@ include "core/state/judge.pxi"          # the rules: a record in, a verdict out
 include "core/state/node.pxi"           # the state of one node, and what its parts use
 include "core/state/push.pxi"           # sends new records at once
 include "core/state/age.pxi"            # for how long the pool has run, and who missed that
+include "core/state/clocks.pxi"         # whether this node's clock fits those of the pool
 include "core/state/compare.pxi"        # finds missed records by comparing sums
 include "core/state/hear.pxi"           # takes records of others, and those that the user writes
 include "core/state/checks.pxi"         # consistency checks, for tests

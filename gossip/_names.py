@@ -11,10 +11,10 @@ MODULES = {
         "_topics.topic": "Topic TopicMessage",
         "config": "AcceptMember Config ConfigFields NameRule Tuning",
         "errors": (
-            "ArgumentError BindError ClosedError ConfigError ForkedError GossipError JoinError "
-            "KeyQueryError KeyringError NameLostError NoRoomError QueueFullError RequestError "
-            "StateError SwitchedOffError TimeoutExpired UnknownMemberError UnknownSettingError "
-            "WrongLoopError WrongTypeError"
+            "ArgumentError BindError ClockError ClosedError ConfigError ForkedError GossipError "
+            "JoinError KeyQueryError KeyringError NameLostError NoRoomError QueueFullError "
+            "RequestError StateError SwitchedOffError TimeoutExpired UnknownMemberError "
+            "UnknownSettingError WrongLoopError WrongTypeError"
         ),
         "events": (
             "Event EventsLost Isolated IsolationEnded LoopLagged MemberFailed MemberJoined "

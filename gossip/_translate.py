@@ -115,8 +115,8 @@ SerfEvent: TypeAlias = (
     | tuple[Literal["missed"], int]
     # records have changed since the last reader had read all changes
     | tuple[Literal["records"]]
-    # a node whose clock is a day ahead or more writes shared records: its name (empty: not known),
-    # how many ms it is ahead
+    # the clock of a node differs by more than a day: its name (empty: not known), and how many ms
+    # it is ahead; negative if it is behind
     | tuple[Literal["clock_ahead"], bytes, int]
 )
 """Events for the Python part of Serf's layer, gossip/_serf/layer.py."""

@@ -68,6 +68,10 @@ class NoRoomError(StateError):
     """The limit of records is reached, for this node or for the whole pool; the text says which."""
 
 
+class ClockError(StateError):
+    """The clock of this node is more than a day off, so its pool would lose a shared record."""
+
+
 class SwitchedOffError(StateError, AttributeError):
     """The node was made without this part of it; the text names the setting that it needs."""
 

@@ -27,6 +27,9 @@ fewer cores, and each thread needs file descriptors."""
 THREAD_STOP_SECONDS: Final = 5.0
 """How long closing a node waits for its packet thread."""
 
+CLOCK_SECONDS: Final = 1.0
+"""How often a node with replicated state checks whether the wall clock was corrected."""
+
 PULSE_SECONDS: Final = 0.25
 """How often the lateness of the event loop is measured; more often if `app_stall_timeout` is short.
 """

@@ -115,6 +115,13 @@ class Layer(ABC, Generic[Q]):
         self.coalescer = Coalescer(self.config, clock, self.publish)
         self._tell_place()
 
+    def follow_clock(self, *, behind: bool = False) -> bool:
+        """Lets the records follow a wall clock that was corrected; returns whether it was."""
+        if self.records is None or not self.records.follow(self.wall(), self.now(), behind):
+            return False
+        self.entered_amid()
+        return True
+
     # Subclasses define these.
 
     @abstractmethod
@@ -274,10 +281,11 @@ class Layer(ABC, Generic[Q]):
             case ("records",):
                 self.records_changed()
             case ("clock_ahead", owner, ahead_ms):
-                if self.records is not None and self.records.follow(self.wall(), self.now()):
-                    return None  # the next comparison brings the records again
-                text = "records of %s are refused: its clock, or this one, is %.0f h wrong"
-                self.warn("clock", text, decode_name(owner) or "a member", ahead_ms / 3.6e6)
+                if not self.follow_clock(behind=ahead_ms > 0):
+                    text = "records of %s are refused" if ahead_ms > 0 else "%s refuses records"
+                    text += ": its clock, or this one, is %.0f h wrong"
+                    hours = abs(ahead_ms) / 3.6e6
+                    self.warn("clock", text, decode_name(owner) or "a member", hours)
             case ("pinged", row, rtt_ns, payload):
                 self._take_ping(row, rtt_ns, payload)
                 return told if self.config.report_pings else None

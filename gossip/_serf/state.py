@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from gossip._checks import checked_name, checked_payload, value_errors
 from gossip._kept import Kept
-from gossip.errors import ArgumentError, NoRoomError, WrongTypeError
+from gossip.errors import ArgumentError, ClockError, NoRoomError, WrongTypeError
 from gossip.members import Status, decode_name, encode_name
 from gossip.records import Change, Record, RecordChanged, RecordDeleted, RecordsSnapshot
 
@@ -247,6 +247,7 @@ class Writable(RecordsOf, MutableMapping[str, bytes]):
         Raises:
             ArgumentError: the key or the value is too long.
             NoRoomError: there are too many records; nothing has changed.
+            ClockError: the record is shared, and this node's clock is days off.
         """
         name, data = checked_key(key), checked_payload(value, "the value of a record")
         self._write(name, data)
@@ -265,6 +266,8 @@ class Writable(RecordsOf, MutableMapping[str, bytes]):
         try:
             with value_errors():
                 return self._reach.put(lambda records, now: records.put(key, value, shared, now))
+        except PermissionError as error:
+            raise ClockError(str(error)) from None
         except RuntimeError as error:
             if type(error) is not RuntimeError:
                 raise

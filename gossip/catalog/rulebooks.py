@@ -67,7 +67,7 @@ class Records:
                 shared.pop(key, None)
             else:
                 shared[key] = value
-        with suppress(gossip.NoRoomError):
+        with suppress(gossip.NoRoomError, gossip.ClockError):
             shared[CHANGED] = b"%d" % _after(self.time)
 
     def mend(self) -> None:

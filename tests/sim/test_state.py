@@ -9,7 +9,7 @@ import pytest
 
 from gossip import ArgumentError, NodeConfig, Status
 from gossip._core import PLANTED_RECORD_BUGS, plant
-from gossip.errors import NoRoomError
+from gossip.errors import ClockError, NoRoomError
 from gossip.records import RecordChanged, RecordDeleted, RecordsSnapshot
 from gossip.sim import SimulatedNode, Simulation
 
@@ -343,7 +343,8 @@ def test_a_clock_that_is_days_ahead_writes_nothing_shared_and_is_named() -> None
     cluster[1].join(0)
     cluster.advance(3)
     cluster[1].state["own"] = b"1"
-    cluster[1].state.shared["k"] = b"1"
+    with pytest.raises(ClockError):
+        cluster[1].state.shared["k"] = b"1"
     cluster.advance(5)
     assert shared(cluster[0]) == {}
     assert held(cluster[0], cluster[1]) == {"own": b"1"}  # these are compared with its own alone

@@ -22,6 +22,7 @@ from gossip._io import bounds
 from gossip._io.closing import close_all
 from gossip._io.drivers.internal import InternalQueries
 from gossip._io.drivers.layer import Host
+from gossip._io.drivers.pulse import Pulse
 from gossip._io.drivers.questions import notes
 from gossip._io.drivers.questions.answering import Answering
 from gossip._io.drivers.questions.asking import Asking
@@ -112,6 +113,7 @@ class SerfLayer(Layer[Query]):
                 from gossip._io.drivers.state_file import StateFile
 
                 self._file = StateFile(Path(self.config.state_path), self.records, host)
+        self._clock_check = Pulse(host.loop, bounds.CLOCK_SECONDS, lambda _: self.follow_clock())
         self.answers = InternalQueries(host, self)
         self.asking, self.answering = Asking(host), Answering(host)
         if self.config.snapshot_path is not None:
@@ -134,6 +136,8 @@ class SerfLayer(Layer[Query]):
     def started(self) -> None:
         """The core runs."""
         self.answering.start()
+        if self.records is not None:
+            self._clock_check.start()
         if self._file is not None:
             self._file.start()
         if self.recorder is not None:
@@ -144,6 +148,7 @@ class SerfLayer(Layer[Query]):
     async def close(self) -> None:
         """Called after the core has stopped."""
         await close_all(
+            self._clock_check.stop,
             self.asking.close,
             self.answering.close,
             self.coalescer.close,
@@ -162,12 +167,14 @@ class SerfLayer(Layer[Query]):
 
     def forked(self) -> None:
         """In a child process: nothing is written any more."""
+        self._clock_check.stop()
         if self.recorder is not None:
             self.recorder.silence()
         if self._file is not None:
             self._file.silence()
 
     def abandon(self) -> None:
+        self._clock_check.stop()
         self.asking.close()
         for file in self.recorder, self._file:
             if file is not None:

@@ -4,7 +4,6 @@
 cdef enum:
     ROWS_LOOKED_AT = 1024               # in one call, so that no thread waits long for the core
     ROWS_BYTES = 1 << 18
-    CLOCK_MOVED_NS = 60000000000
 
 cdef tuple _WRITE_ERRORS = (
     None,
@@ -17,6 +16,8 @@ cdef tuple _WRITE_ERRORS = (
     "upgrade it first",
     f"{{!r}} takes {RECORDS_OWN_OLD} records of a node, with {RECORDS_OWN_BYTES_OLD} bytes: "
     "upgrade it first",
+    "the clock of this node differs from those of its pool by more than a day, so the pool would "
+    "lose this write: correct the clock, as with `timedatectl set-ntp true`",
 )
 assert len(_WRITE_ERRORS) == WRITE_UNKNOWN
 
@@ -122,11 +123,15 @@ cdef class Records:
             raise MemoryError()
         self.swim = swim
 
-    def follow(self, int64_t clock_ns, int64_t now):
-        cdef state_t* state = state_of(self.swim._hold())
-        cdef bint moved = clock_ns - now - state.wall_ns > CLOCK_MOVED_NS
+    def follow(self, int64_t clock_ns, int64_t now, bint behind):
+        cdef swim_t* s = self.swim._hold()
+        cdef int64_t wall_ns = clock_ns - now
+        cdef bint moved
+        s.now_ns = now
+        moved = is_correction(s, state_of(s), wall_ns) or (
+            behind and wall_ns - state_of(s).wall_ns > CLOCK_MOVED_NS)
         if moved:
-            state.wall_ns = clock_ns - now
+            correct_clock(s, wall_ns)
         self.swim._let_go()
         return bool(moved)
 
@@ -149,6 +154,8 @@ cdef class Records:
         if result != WRITE_OK and result != WRITE_UNKNOWN:
             text = _WRITE_ERRORS[result].format(bytes_of(name).decode(errors="backslashreplace"))
             too_long = WRITE_KEY_LONG, WRITE_VALUE_LONG, WRITE_VALUE_OLD
+            if result == WRITE_CLOCK:
+                raise PermissionError(text)
             raise (ValueError if result in too_long else RuntimeError)(text)
         return result == WRITE_OK
 
@@ -167,7 +174,7 @@ cdef class Records:
                 raise ValueError(f"{key!r} is the key of no sound record")
             s = self.swim._hold()
             s.now_ns = now
-            hear_record(s, &heard, record_id(heard.owner, heard.key), True)
+            load_record(s, &heard)
             self.swim._let_go()
 
     def resume(self, uint64_t hours, bint doubt, int64_t since, int64_t now):

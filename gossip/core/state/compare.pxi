@@ -5,7 +5,6 @@
 # of the buckets that differ, as many buckets as fit. Then it asks for the rest.
 
 cdef enum:
-    BEACON_SOON_NS = 1000000000
     BEACON_GAP_MAX_NS = 30000000000
     COMPARE_AGAIN_NS = 250000000        # after a comparison that brought something
     COMPARE_RETRY_NS = 300000000        # after one that got no answer
@@ -13,18 +12,14 @@ cdef enum:
     RECORD_SETTLED_NS = 2000000000      # a younger record may still arrive as news
 
 
-cdef void beacon_soon(swim_t* s) noexcept nogil:
-    """Records have changed, and another node may have missed that: send a beacon soon."""
-    state_of(s).beacon_gap_ns = BEACON_SOON_NS
-    alarm_set(s, STATE_TIMER_BEACON, s.now_ns + with_jitter(s, BEACON_SOON_NS))
-
-
 cdef void beacon_tick(swim_t* s) noexcept nogil:
     cdef state_t* state = state_of(s)
     forget_unknown(&state.records, s.now_ns - RECORDS_UNKNOWN_SECONDS * <int64_t>1000000000,
                    RECORDS_UNKNOWN_BYTES_MAX)
+    if is_clock_wrong(s):                    # so that it soon hears when the others were corrected
+        state.beacon_gap_ns = BEACON_SOON_NS
     if state.peer_count:
-        send_beacon(s, next_peer(s), False)
+        send_beacon(s, next_peer(s), False, state.clock_disputed or not state.heard_clock)
     state.beacon_gap_ns = min(2 * state.beacon_gap_ns, <int64_t>BEACON_GAP_MAX_NS)
     alarm_set(s, STATE_TIMER_BEACON, s.now_ns + with_jitter(s, state.beacon_gap_ns))
 
@@ -98,20 +93,26 @@ cdef void hear_beacon(swim_t* s, slice_t message) noexcept nogil:
     cdef uint8_t urgent = 0
     cdef uint32_t row
     cdef owner_t* peer
+    cdef bint answered = False
     if not (msgpack_unsigned(&c, UINT64_MAX, &root) and msgpack_bool(&c, &urgent)):
         count_drop(s, DROP_DECODE)
         return
     row = places_find(&s.places, &s.table, &s.source)
-    if (root == state.records.root and not planted(BUG_RESTLESS)) or row == NONE:
+    if row == NONE:
+        return
+    peer = owners_find(&state.records, identity_name(row_at(s, row).identity))
+    if peer != NULL and peer.place != NONE:
+        answered = hear_clock(s, peer, &c)
+    if root == state.records.root and not planted(BUG_RESTLESS):
         return
     if state.question:
         state.gained = state.gained or urgent      # then the next comparison follows soon
         return
     if s.now_ns < state.rested_ns and not urgent:
         return
-    peer = owners_find(&state.records, identity_name(row_at(s, row).identity))
     if peer != NULL and peer.place != NONE:
-        send_beacon(s, peer, False)
+        if not answered:
+            send_beacon(s, peer, False, False)
         state.asked = peer
         state.bucket = 0
         state_compare(s)

@@ -28,6 +28,7 @@ cdef void state_told(swim_t* s, uint8_t kind, const serf_member_t* member) noexc
         peers_add(s, owner)
     if standing == owner.standing:
         return
+    owner.has_clock = False
     if state.asked == owner:
         state.asked = NULL
     owner_stand(&state.records, owner, standing)
@@ -124,6 +125,7 @@ cdef bint state_attach(swim_t* s, int64_t wall_ns, uint64_t index) noexcept nogi
         return False
     state.below = delegate[0]
     state.wall_ns = wall_ns
+    state.started_ns = s.now_ns
     state.ran_ns = INT64_MIN
     state.doubt_ns = INT64_MIN
     state.remembered = UINT64_MAX

@@ -5,10 +5,7 @@ cdef enum:
     DEFENCE_GAP_NS = 1000000000
     DEFENCE_GAP_MAX_NS = 60000000000
     DELETIONS_MIN = 64                  # if there are more, records are rewritten to forget them
-    CLOCKS_APART_NS = 86400000000000    # if two clocks differ by more than a day, one is wrong
-    DELETION_NS = 3 * CLOCKS_APART_NS   # how long a shared deletion is remembered
     CENTURY_NS = 36525 * CLOCKS_APART_NS   # two clocks may differ so much if one has no battery
-    CLOCK_TOLD_SECONDS = 60
     SWEPT_BUCKETS = 16                  # searched for old deletions with each beacon
 
 cdef enum WriteResult:
@@ -20,6 +17,7 @@ cdef enum WriteResult:
     WRITE_NO_ROOM
     WRITE_VALUE_OLD                     # a member of an older release would not take it
     WRITE_MANY_OLD
+    WRITE_CLOCK                         # the pool would not take it from this node's clock
     WRITE_UNKNOWN                       # nothing to delete
 
 
@@ -138,11 +136,9 @@ cdef void tell_ahead(swim_t* s, const heard_t* heard) noexcept nogil:
     cdef entry_t* entry
     cdef uint32_t bucket
     cdef slice_t name = heard.owner
-    cdef event_t event = event_of(EVENT_CLOCK_AHEAD)
     count_drop(s, DROP_STATE_AHEAD)
-    if s.now_ns - state.ahead_ns < CLOCK_TOLD_SECONDS * <int64_t>1000000000:
+    if not may_report_clock(s):
         return
-    state.ahead_ns = s.now_ns
     for bucket in range(state.records.owners.buckets if name.len == 0 else 0):
         entry = map_head(&state.records.owners, bucket)[0]
         while entry != NULL:
@@ -150,8 +146,7 @@ cdef void tell_ahead(swim_t* s, const heard_t* heard) noexcept nogil:
                     <owner_t*>entry).floor.run == heard.stamp.run:
                 name = owner_name(<owner_t*>entry)
             entry = entry.next
-    event.fields.clock_ahead.ahead_ms = (heard.stamp.time - time_of(s, state, 0)) >> 16
-    events_push(&s.events, &event, name)
+    report_clock(s, name, (heard.stamp.time - time_of(s, state, 0)) >> 16)
 
 
 cdef bint hear_record(swim_t* s, const heard_t* heard, uint64_t id, bint asked) noexcept nogil:
@@ -193,6 +188,23 @@ cdef bint hear_record(swim_t* s, const heard_t* heard, uint64_t id, bint asked) 
         count_drop(s, DROP_STATE_FULL)
     owner_settle(records, owner)
     return False
+
+
+cdef void load_record(swim_t* s, heard_t* heard) noexcept nogil:
+    """Take a shared record from this node's file, also one that is dated far ahead. If the clock is
+    unset, that date is right. Else the clock of a former run was ahead, and the pool would refuse
+    the record: it counts as written now."""
+    cdef state_t* state = state_of(s)
+    cdef uint64_t now = time_of(s, state, 0)
+    cdef uint64_t id = record_id(heard.owner, heard.key)
+    if heard.stamp.time <= time_of(s, state, -CLOCKS_APART_NS):
+        hear_record(s, heard, id, True)
+    elif not is_unset(now):
+        heard.stamp.time = now
+        hear_record(s, heard, id, True)
+    elif heard.stamp.time <= time_of(s, state, -CENTURY_NS) and records_put(
+            &state.records, state.shared, heard, id):
+        state.last_shared.time = max(state.last_shared.time, heard.stamp.time)
 
 
 cdef void hear_push(swim_t* s, slice_t message) noexcept nogil:
@@ -297,6 +309,8 @@ cdef int write_record(swim_t* s, owner_t* owner, slice_t key, slice_t value) noe
     id = record_id(record.owner, key) if key.len <= RECORD_KEY_BYTES_MAX else 0
     held = records_find(&state.records, owner, key, id)
     result = may_write(s, held, &record)
+    if owner == state.shared and is_clock_wrong(s):      # it may not even have the record
+        return WRITE_CLOCK
     if result != WRITE_OK or (held != NULL and says_the_same(held, &record)):
         return result
     record.stamp = next_stamp(s, &state.last if owner == state.own else &state.last_shared)

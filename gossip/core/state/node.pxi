@@ -41,6 +41,9 @@ cdef struct state_t:
     owner_t* own
     owner_t* shared                 # the owner of shared records
     int64_t wall_ns                 # the wall clock when `now_ns` was 0
+    int64_t started_ns
+    bint heard_clock                # a member has told its clock
+    bint clock_disputed             # that of a member may differ from this node's; see clocks.pxi
     stamp_t last                    # the highest that this node wrote, or saw under its name
     stamp_t last_shared             # the highest of any shared record
     int64_t ahead_ns                # when a wrong clock was last reported
@@ -102,9 +105,13 @@ cdef inline int64_t with_jitter(swim_t* s, int64_t time_ns) noexcept nogil:
     return time_ns // 2 + <int64_t>(rng_u64(&s.rng) % <uint64_t>max(time_ns, <int64_t>1))
 
 
+cdef inline uint64_t stamp_time(int64_t clock_ns) noexcept nogil:
+    return <uint64_t>max(clock_ns // MILLISECOND_NS, <int64_t>0) << 16
+
+
 cdef uint64_t time_of(const swim_t* s, const state_t* state, int64_t ago_ns) noexcept nogil:
     """The time in a stamp that was made `ago_ns` ago."""
-    return <uint64_t>max((state.wall_ns + s.now_ns - ago_ns) // MILLISECOND_NS, <int64_t>0) << 16
+    return stamp_time(state.wall_ns + s.now_ns - ago_ns)
 
 
 cdef stamp_t next_stamp(swim_t* s, stamp_t* last) noexcept nogil:

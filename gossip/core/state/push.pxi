@@ -5,6 +5,7 @@
 # sent as news: the node sends a beacon instead, and the receivers fetch it by comparing.
 
 cdef enum:
+    BEACON_SOON_NS = 1000000000
     PUSH_SOON_NS = 1000000              # what comes together leaves together
     PUSH_GAP_MAX_NS = 100000000
     PUSH_PEERS = 3                      # that are told in one round
@@ -50,15 +51,25 @@ cdef void push_soon(swim_t* s) noexcept nogil:
     alarm_set(s, STATE_TIMER_PUSH, max(s.now_ns + state.push_gap_ns, state.paced_ns))
 
 
-cdef void send_beacon(swim_t* s, owner_t* peer, bint urgent) noexcept nogil:
+cdef void send_beacon(swim_t* s, owner_t* peer, bint urgent, bint asks) noexcept nogil:
+    """asks: for a beacon in return, which tells the clock of that member."""
     cdef state_t* state = state_of(s)
-    cdef uint8_t[16] bytes
-    cdef writer_t writer = writer_of(bytes, 16)
+    cdef uint8_t[32] bytes
+    cdef writer_t writer = writer_of(bytes, 32)
     writer_u8(&writer, STATE_BEACON)
     msgpack_put_unsigned(&writer, state.records.root)
     writer_u8(&writer, urgent)
+    msgpack_put_unsigned(&writer, time_of(s, state, 0) >> 16)
+    msgpack_put_unsigned(&writer, (s.now_ns - state.started_ns) // MILLISECOND_NS)
+    writer_u8(&writer, asks)
     send_state(s, peer, writer_slice(&writer))
     state.stats[STATE_BEACONS] += 1
+
+
+cdef void beacon_soon(swim_t* s) noexcept nogil:
+    """Records have changed, and another node may have missed that: send a beacon soon."""
+    state_of(s).beacon_gap_ns = BEACON_SOON_NS
+    alarm_set(s, STATE_TIMER_BEACON, s.now_ns + with_jitter(s, BEACON_SOON_NS))
 
 
 cdef void tell_long(swim_t* s) noexcept nogil:
@@ -66,7 +77,7 @@ cdef void tell_long(swim_t* s) noexcept nogil:
     fetched it, and the next one on the ring is always among them, so that nobody is missed."""
     cdef uint32_t i
     for i in range(min(<uint32_t>PUSH_PEERS, state_of(s).peer_count)):
-        send_beacon(s, next_peer(s) if i else next_on_ring(s), True)
+        send_beacon(s, next_peer(s) if i else next_on_ring(s), True, False)
 
 
 cdef inline void push_long(swim_t* s) noexcept nogil:

@@ -131,7 +131,7 @@ class Calls:
             while True:
                 self.certificates.look()
                 if self.services.ready:
-                    with suppress(gossip.NoRoomError):
+                    with suppress(gossip.NoRoomError, gossip.ClockError):
                         self.book.mend()
                 await asyncio.sleep(LOOK)
 

@@ -1,0 +1,154 @@
+# clocks.pxi: whether the clock of this node fits those of its pool, and what follows a correction.
+#
+# Of two versions of a shared record the later one wins, and nodes refuse one that is dated more than
+# a day ahead. So the shared writes of a node whose clock is days off would be lost. Beacons carry
+# the sender's clock, and a node that finds its own in the minority refuses such writes.
+#
+# A node reads the wall clock at its start and counts on from there, so a wall clock that jumps does
+# no harm. It follows a jump only if the jump looks like a correction.
+
+cdef enum:
+    CLOCKS_APART_NS = 86400000000000    # if two clocks differ by more than a day, one is wrong
+    DELETION_NS = 3 * CLOCKS_APART_NS   # how long a shared deletion is remembered
+    CLOCK_TOLD_SECONDS = 60
+    CLOCKS_ASKED = 8                    # further members, when the clock of one differs
+
+cdef int64_t CLOCK_MOVED_NS = 60 * <int64_t>1000000000
+cdef int64_t CLOCK_MS_MAX = INT64_MAX // 2 // MILLISECOND_NS      # so that no difference overflows
+
+
+cdef inline int64_t distance(int64_t one_ns, int64_t other_ns) noexcept nogil:
+    return max(one_ns - other_ns, other_ns - one_ns)
+
+
+cdef inline bint clocks_differ(int64_t one_ns, int64_t other_ns) noexcept nogil:
+    return distance(one_ns, other_ns) > CLOCKS_APART_NS
+
+
+cdef inline bint is_unset(uint64_t time) noexcept nogil:
+    """Whether the time of a stamp is older than this software, as on a machine that boots in 1970.
+    """
+    return time >> 16 < <uint64_t>INCARNATION_EPOCH * 1000
+
+
+cdef inline bint may_report_clock(swim_t* s) noexcept nogil:
+    return s.now_ns - state_of(s).ahead_ns >= CLOCK_TOLD_SECONDS * <int64_t>1000000000
+
+
+cdef void report_clock(swim_t* s, slice_t name, int64_t ahead_ms) noexcept nogil:
+    """Report that the clock of a member is far ahead of this one, or behind; once a minute."""
+    cdef event_t event = event_of(EVENT_CLOCK_AHEAD)
+    if may_report_clock(s):
+        state_of(s).ahead_ns = s.now_ns
+        event.fields.clock_ahead.ahead_ms = ahead_ms
+        events_push(&s.events, &event, name)
+
+
+# --- the clocks of the others -------------------------------------------------------------------
+
+cdef bint hear_clock(swim_t* s, owner_t* peer, cursor_t* c) noexcept nogil:
+    """Read the end of a beacon, which older releases do not send. Returns whether it is answered.
+    """
+    cdef state_t* state = state_of(s)
+    cdef uint64_t clock_ms = 0, uptime_ms = 0
+    cdef uint8_t asks = 0
+    cdef uint32_t i
+    if not (msgpack_unsigned(c, CLOCK_MS_MAX, &clock_ms)
+            and msgpack_unsigned(c, CLOCK_MS_MAX, &uptime_ms) and msgpack_bool(c, &asks)):
+        return False
+    peer.has_clock = state.heard_clock = True
+    peer.wall_ns = <int64_t>clock_ms * MILLISECOND_NS - s.now_ns
+    peer.is_older = <int64_t>uptime_ms * MILLISECOND_NS > s.now_ns - state.started_ns
+    if clocks_differ(peer.wall_ns, state.wall_ns):
+        report_clock(s, owner_name(peer), (peer.wall_ns - state.wall_ns) // MILLISECOND_NS)
+        if not state.clock_disputed:         # either may be wrong: both need more opinions
+            for i in range(min(<uint32_t>CLOCKS_ASKED, state.peer_count)):
+                send_beacon(s, next_peer(s), False, True)
+            state.clock_disputed = asks = True
+    if asks:
+        send_beacon(s, peer, False, False)
+    return asks
+
+
+cdef bint is_clock_wrong(swim_t* s) noexcept nogil:
+    """Whether most of the clocks that this node knows differ from its own by more than a day. If
+    the whole pool is split evenly, the side with the longest-running node is right. A clock that
+    was never set loses against any other."""
+    cdef state_t* state = state_of(s)
+    cdef bint unset = is_unset(time_of(s, state, 0))
+    cdef uint32_t i, agree = 1, differ = 0
+    cdef bint older_agrees = False, older_differs = False
+    cdef const owner_t* peer
+    cdef uint64_t time
+    for i in range(state.peer_count if unset or state.clock_disputed else 0):
+        peer = state.peers[i]
+        time = stamp_time(peer.wall_ns + s.now_ns) if peer.has_clock else peer.floor.time
+        if unset and not is_unset(time) and time > time_of(s, state, -CLOCKS_APART_NS):
+            return True                      # of an older release, the floor shows that
+        if not peer.has_clock or (is_unset(time) and not unset):
+            continue
+        if clocks_differ(peer.wall_ns, state.wall_ns):
+            differ += 1
+            older_differs |= peer.is_older
+        else:
+            agree += 1
+            older_agrees |= peer.is_older
+    state.clock_disputed = differ > 0
+    if differ == agree and differ + agree > state.peer_count:
+        return older_differs and not older_agrees
+    return differ > agree
+
+
+# --- a corrected clock --------------------------------------------------------------------------
+
+cdef bint is_correction(const swim_t* s, const state_t* state, int64_t wall_ns) noexcept nogil:
+    """Whether the wall clock has jumped to the clock of a member. Without such a member, a jump
+    counts if it goes far back or sets an unset clock, and no member contradicts it."""
+    cdef uint64_t ahead = stamp_time(wall_ns + s.now_ns + CLOCKS_APART_NS)
+    cdef bint is_likely = wall_ns < state.wall_ns or is_unset(time_of(s, state, 0))
+    cdef const owner_t* peer
+    cdef uint32_t i
+    if is_unset(stamp_time(wall_ns + s.now_ns)) or (
+            distance(wall_ns, state.wall_ns) < CLOCKS_APART_NS // 2):
+        return False
+    for i in range(state.peer_count):
+        peer = state.peers[i]
+        if not peer.has_clock:               # its floor is no later than its clock
+            is_likely &= peer.floor.time <= ahead
+        elif not clocks_differ(peer.wall_ns, state.wall_ns):
+            is_likely = False
+        elif not clocks_differ(peer.wall_ns, wall_ns):
+            return True
+    return is_likely
+
+
+cdef void correct_clock(swim_t* s, int64_t wall_ns) noexcept nogil:
+    """Take over the wall clock. Shared records that the pool refuses, and those that this run wrote
+    with an unset clock, get the time at which they were really written."""
+    cdef state_t* state = state_of(s)
+    cdef uint64_t before = time_of(s, state, 0), now, ahead, hushed
+    cdef record_t* record = state.shared.first
+    cdef stamp_t stamp
+    cdef uint32_t i
+    state.wall_ns = wall_ns
+    now, ahead = time_of(s, state, 0), time_of(s, state, -CLOCKS_APART_NS)
+    hushed = time_of(s, state, DELETION_NS)
+    state.last_shared.time = 0
+    while record != NULL:
+        stamp = record.stamp
+        if (now < before and stamp.time > ahead) or (
+                now > before and is_unset(stamp.time) and stamp.run == state.last.run):
+            stamp.time = now - min(before - min(stamp.time, before), now)
+            records_stamp(&state.records, record, stamp)
+            records_show(&state.records, record)         # for the file
+        elif record.quiet and stamp.time >= hushed:
+            records_stamp(&state.records, record, stamp)  # the others have it in their sums
+        state.last_shared.time = max(state.last_shared.time, stamp.time)
+        record = record.next
+    for i in range(state.peer_count):        # if the machine slept, these have stood still, too
+        state.peers[i].has_clock = False
+    state.heard_clock = False
+    beacon_soon(s)
+    tell_change(s)
+    push_long(s)
+    alarm_set(s, STATE_TIMER_COMPARE, s.now_ns)

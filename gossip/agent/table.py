@@ -10,6 +10,7 @@ import gossip
 from gossip._text import one_line
 from gossip.agent.calls import Authority
 from gossip.agent.commands import Commands
+from gossip.agent.data_dir import DataDirLock
 from gossip.agent.dns import DNS
 from gossip.agent.gateway import Gateway
 from gossip.agent.handlers import Handling
@@ -21,7 +22,7 @@ from gossip.agent.services import Agreement, Catalogue
 from gossip.agent.tags_file import TagsFile
 from gossip.agent.words import told
 
-AROUND: tuple[type[Part], ...] = (Handling,)
+AROUND: tuple[type[Part], ...] = (DataDirLock, Handling)
 """They run from before the node starts until it has ended."""
 
 BESIDE: tuple[type[Part], ...] = (

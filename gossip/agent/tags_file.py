@@ -6,7 +6,7 @@ import asyncio
 import json
 import logging
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path, PurePath
@@ -16,6 +16,8 @@ from gossip._io.files import on_disk, replace_file
 from gossip._serf.tags import encode_tags
 from gossip._text import one_line
 from gossip.agent.parts import Part
+
+RETRY_SECONDS = 1.0
 
 _log = logging.getLogger("gossip")
 
@@ -41,7 +43,7 @@ class TagsFile(Part):
     """Writes only tags that no setting names: else a tag would outlive its setting."""
 
     settings = ("tags_file",)
-    _written: Mapping[str, str]
+    _written: Mapping[str, str] | None  # None: the last write failed
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -59,19 +61,28 @@ class TagsFile(Part):
         given = self.context.given.get("tags", {})
         return {name: text for name, text in self.context.node.tags.items() if name not in given}
 
-    async def _follow(self, events: AsyncIterator[object]) -> None:
-        async for _ in events:
-            await self._write()
+    async def _follow(self, events: gossip.Subscription[gossip.MemberUpdated]) -> None:
+        with suppress(gossip.StateError):  # the subscription has ended
+            while True:
+                with suppress(gossip.TimeoutExpired):
+                    await events.get(timeout=RETRY_SECONDS if self._written is None else None)
+                await self._write()
 
     async def _write(self) -> None:
         tags, path = self._tags(), Path(self.context.own.tags_file or "").expanduser()
         if tags == self._written:
             return
-        self._written = tags
         data = json.dumps(tags, indent=2, sort_keys=True).encode()
         try:
             await on_disk(
                 asyncio.get_running_loop(), partial(replace_file, path, data, 0o600, ".new")
             )
         except OSError as error:
-            _log.error("%s cannot be written, so it has old tags: %s", path, error.strerror)
+            if self._written is not None:
+                text = "%s cannot be written, so it has old tags: %s; the agent keeps trying"
+                _log.error(text, path, error.strerror)
+            self._written = None
+        else:
+            if self._written is None:
+                _log.info("%s has the present tags again", path)
+            self._written = tags

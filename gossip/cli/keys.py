@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 import click
 
-from gossip._text import decode_text
+from gossip._text import counted, decode_text, printable
 from gossip.cli import options
 from gossip.cli.asking import ask
 from gossip.cli.output import Output, output
@@ -19,9 +19,9 @@ from gossip.rpc import Client
 
 ACTIONS = ("install", "use", "remove", "rotate")
 DONE = {
-    "install": "every member has {}",
-    "use": "every member encrypts with {}",
-    "remove": "no member has {} any more",
+    "install": "every {} has {}",
+    "use": "every {} encrypts with {}",
+    "remove": "no {} has {} any more",
 }
 
 
@@ -37,10 +37,11 @@ def fingerprint(key: str) -> str:
 @click.option(
     "--show-keys", is_flag=True, help="Show the keys themselves instead of their fingerprints."
 )
+@click.option("--yes", is_flag=True, help="Rotate without asking, even if members have failed.")
 @options.rpc
 @output
 def command(
-    rpc: options.Rpc, out: Output, action: str | None, key: str | None, show_keys: bool
+    rpc: options.Rpc, out: Output, action: str | None, key: str | None, show_keys: bool, yes: bool
 ) -> None:
     """List the keys of the pool, or change them on every member.
 
@@ -54,6 +55,7 @@ def command(
       rotate   install, use, and remove all others
 
     Members that read their key from a file need the new key in that file before they restart.
+    Members that have failed miss the change, and are named.
     """
 
     def shown(each: str) -> str:
@@ -68,6 +70,11 @@ def command(
     async def work(client: Client) -> None:
         known = (await client.list_keys()).keys
         wanted = await found(key, known)
+        failed = sorted(member.name for member in await client.members(status="failed"))
+        if failed:
+            warn_of(failed, action)
+            if action == "rotate" and not yes and sys.stdin.isatty():
+                click.confirm("Rotate without these members?", abort=True, err=True)
         steps = [(action, wanted)]
         if action == "rotate":
             old = [("remove", each) for each in known if each != wanted]
@@ -82,9 +89,18 @@ def command(
             if out.as_json:
                 out.json({"action": step, "key": shown(each), "members": counts.nodes})
             else:
-                out.line(DONE[step].format(shown(each)))
+                out.line(DONE[step].format("living member" if failed else "member", shown(each)))
 
     ask(rpc, work)
+
+
+def warn_of(failed: Sequence[str], action: str) -> None:
+    """Names the members that a change of keys cannot reach."""
+    text = f"WARNING: this does not reach {counted(len(failed), 'failed member')}: "
+    text += printable(", ".join(failed))
+    if action == "rotate":
+        text += "\nA member without the new key is locked out: give it the key before it starts."
+    click.echo(text, err=True)
 
 
 async def found(given: str, known: Mapping[str, int]) -> str:

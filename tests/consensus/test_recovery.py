@@ -6,7 +6,9 @@ import os
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from gossip.cli.main import main
 from gossip.consensus import recovery
 
 ENGINE = """#!/bin/sh
@@ -29,3 +31,17 @@ def test_what_root_recovers_belongs_to_the_user_of_the_agent(
     recovery.look(folder, recover=True)
     made = (folder / "snapshots/7").stat()
     assert (made.st_uid, made.st_gid) == (12345, 12345)
+
+
+def test_the_command_shows_the_term_first_and_changes_nothing_if_it_is_declined(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A deposed leader can have the longest log, and lack acknowledged writes."""
+    engine = tmp_path / "engine"
+    engine.write_text(ENGINE)
+    engine.chmod(0o755)
+    monkeypatch.setattr(recovery, "find", lambda: str(engine))
+    declined = CliRunner().invoke(main, ["recover", str(tmp_path)], input="n\n")
+    assert "term 1, number 7" in declined.stderr
+    assert "use the one with the highest term" in declined.stderr
+    assert (declined.exit_code, [*tmp_path.iterdir()]) == (1, [engine])

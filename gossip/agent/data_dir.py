@@ -1,0 +1,61 @@
+"""Keeps a second agent out of a data folder that is in use."""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import os
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
+from pathlib import Path
+
+import gossip
+from gossip.agent.parts import Part
+
+WAIT_SECONDS = 3.0  # for an agent that is about to end
+RETRY_SECONDS = 0.1
+
+
+class DataDirLock(Part):
+    """Locks the folder itself. That needs no disk space, and a crash leaves no lock behind."""
+
+    bare = True
+    settings = ("data_dir",)
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Raises ConfigError if another agent uses the folder."""
+        path = Path(self.context.own.data_dir or "").expanduser()
+        with ExitStack() as opened:
+            try:
+                path.mkdir(parents=True, exist_ok=True)
+                folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+            except OSError:
+                pass  # the parts that write there report it
+            else:
+                opened.callback(os.close, folder)
+                await _lock(folder, path)
+            yield
+
+
+async def _lock(folder: int, path: Path) -> None:
+    loop = asyncio.get_running_loop()
+    until = loop.time() + WAIT_SECONDS
+    while not _try_lock(folder, path):
+        if loop.time() >= until:
+            text = f"{path} is used by another agent: give each agent a folder of its own"
+            raise gossip.ConfigError({"data_dir": text})
+        await asyncio.sleep(RETRY_SECONDS)
+
+
+def _try_lock(folder: int, path: Path) -> bool:
+    """Returns False if another agent has the folder."""
+    try:
+        fcntl.flock(folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        with (path / "members.snapshot").open("rb") as file:  # all that agents before 0.4.0 lock
+            fcntl.lockf(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    except OSError:
+        pass  # there is no such file yet, or the file system has no locks
+    return True

@@ -69,7 +69,7 @@ class Records:
                 shared.pop(key, None)
             else:
                 shared[key] = value
-        with suppress(gossip.NoRoomError):
+        with suppress(gossip.NoRoomError, gossip.ClockError):
             shared[CHANGED] = b"%d" % _after(self.time)
 
     def records_for(self, changes: Mapping[str, bytes | None]) -> Mapping[str, bytes | None]:

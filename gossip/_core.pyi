@@ -596,7 +596,7 @@ class Records:
 
     def growth(self, key: bytes, value: bytes | None) -> int | None:
         """By how many bytes `put` of this shared record would lower `room`; None if it would change
-        nothing. Writes nothing. Raises ValueError as `put` does."""
+        nothing. Writes nothing. Raises as `put` does, except for lack of room."""
 
     @property
     def room(self) -> int:

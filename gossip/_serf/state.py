@@ -322,9 +322,13 @@ class SharedRecords(Writable):
 
         Raises:
             ArgumentError: the key or the value is too long, for this node or for another member.
+            ClockError: this node's clock is days off.
         """
-        with value_errors():
-            return self._reach.look().growth(checked_key(key), value)
+        try:
+            with value_errors():
+                return self._reach.look().growth(checked_key(key), value)
+        except PermissionError as error:
+            raise ClockError(str(error)) from None
 
     def scan(self, prefix: str) -> Iterator[list[str]]:
         """The keys under a prefix, in slices that each take little time and memory. If records

@@ -102,6 +102,17 @@ def test_a_cut_message_is_counted_and_changes_nothing() -> None:
     assert reader.records.root == root
 
 
+def test_a_write_can_be_checked_and_measured_without_writing() -> None:
+    records = Reader().records
+    for value in bytes(100), bytes(30), bytes(range(30)), None:
+        room, growth = records.room, records.growth(b"k", value)
+        assert records.room == room
+        records.put(b"k", value, True, 0)
+        assert (room - records.room, records.growth(b"k", value)) == (growth, None)
+    with pytest.raises(ValueError, match=r"too large for '(web-1|peer)'"):
+        records.growth(b"k", bytes(65537))
+
+
 def test_what_an_older_member_would_not_take_is_refused_and_names_it() -> None:
     reader = Reader()
     reader.records.put(b"k", bytes(65536), True, 0)

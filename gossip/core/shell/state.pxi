@@ -164,7 +164,9 @@ cdef class Records:
         if held != NULL:
             growth -= <int64_t>record_bytes(held)
         result = may_write(s, held, &record)
-        if same:
+        if is_clock_wrong(s):
+            result = WRITE_CLOCK
+        elif same:
             result = WRITE_UNKNOWN
         elif result == WRITE_NO_ROOM:       # earlier writes of the caller may make room
             result = WRITE_OK

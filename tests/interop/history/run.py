@@ -23,6 +23,7 @@ from tests.interop.engine.pool import KEY, PACKAGES, ROOT, SITE
 from tests.interop.history import client
 from tests.interop.history.check import Call, wrong_answers, wrong_end
 from tests.interop.history.recovery import recovered
+from tests.interop.history.restore import restored
 from tests.interop.lab.cable import Cable, Side
 from tests.waiting import fault_lasts
 
@@ -272,6 +273,7 @@ FAULTS: Mapping[str, Fault] = {
     "cut": cut_off,
     "clock": clock_wrong,
     "short": cut_short,
+    "restored": restored,
     "days": days_off,
     "replaced": replaced,
     "full-start": started_full,

@@ -1,0 +1,78 @@
+"""Agents under load save a snapshot and restore it. Snapshots and groups of mixed releases."""
+
+import asyncio
+import tempfile
+from base64 import b64decode
+from pathlib import Path
+
+import pytest
+
+from gossip.consensus.fences import FENCE_MARGIN
+from tests.http.client import ask
+from tests.interop.engine.pool import ROOT, WITHIN
+from tests.interop.history.run import tried
+from tests.interop.lab.addresses import Network
+from tests.interop.lab.agent import GOSSIP, Agent
+from tests.waiting import until
+
+RELEASE = f"PYTHONPATH={ROOT}/build/peers/released/d305b21:{ROOT}/build/engine/d305b21"
+
+
+@pytest.mark.cell(13, seconds=30)
+@pytest.mark.parametrize("raft", [False, True])
+async def test_no_restore_allows_a_denied_call_or_lowers_a_fence(raft):
+    await tried(raft, ["restored"])
+
+
+class OfLastRelease(Agent):
+    async def begin(self, command, started):
+        await super().begin(["env", RELEASE, GOSSIP[2], "-P", *command[3:]], started)
+
+
+async def lock_index(agent):
+    session = (await agent.says("session/create", {"LockDelay": "0s"})).json["ID"]
+    assert (await agent.says(f"kv/lock?acquire={session}", b"")).json is True
+    await agent.says(f"session/destroy/{session}", b"")
+    return (await agent.says("kv/lock")).json[0]["LockIndex"]
+
+
+@pytest.mark.cell(6, seconds=20)
+async def test_lock_index_grows_through_a_restore_among_voters_of_the_last_release():
+    network = Network()
+    with tempfile.TemporaryDirectory() as place:
+        agents = [
+            kind(
+                *(name, network.host(number), Path(place), f"--join={network.host(1)}"),
+                *(f"--raft={place}/{name}/raft", "--raft-expect=3"),
+            )
+            for number, (name, kind) in enumerate(
+                [("a", OfLastRelease), ("b", OfLastRelease), ("c", Agent)], 1
+            )
+        ]
+        old, other, new = agents
+        try:
+            for agent in agents:
+                await agent.start()
+
+            async def is_ready():
+                replies = [await ask(each.address, "catalog/services") for each in agents]
+                return all(reply.status == 200 for reply in replies)
+
+            await until(is_ready, WITHIN, every=0.1)
+            await old.says("kv/flag", b"saved")
+            assert await lock_index(old) == 1
+            of_old, of_new = [(await each.says("snapshot")).body for each in (old, new)]
+            await old.says("kv/flag", b"later")
+            assert [await lock_index(old), await lock_index(new)] == [2, 3]
+
+            assert (await new.says("snapshot", of_old)).json == {"Keys": 2}
+            await new.stop()  # now an old engine leads
+            assert await lock_index(other) == 3 + FENCE_MARGIN + 1
+            assert b64decode((await old.says("kv/flag")).json[0]["Value"]) == b"saved"
+            assert (await old.says("snapshot", of_new)).json == {"Keys": 2}  # after a rollback
+        except BaseException:
+            print(*(each.report() for each in agents))
+            raise
+        finally:
+            await asyncio.gather(*(each.close() for each in agents))
+            network.close()

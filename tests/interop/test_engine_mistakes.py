@@ -138,8 +138,7 @@ async def test_a_second_agent_on_a_data_folder_stops_and_a_crash_frees_the_folde
         data = f"--data-dir={first.folder / 'data'}"
         second = Agent("second", network.host(2), Path(place), data)
         try:
-            older = "env", f"PYTHONPATH={release}", GOSSIP[2], "-P", *GOSSIP[3:]
-            await first.begin([*older, "agent", *first.options], first.started)
+            await first.start(site=release)
             await first.says("agent/service/register", body={"Name": "db"})
             code, said = await command("agent", *second.options)
             assert (code, "is used by another agent" in said) == (2, True), said

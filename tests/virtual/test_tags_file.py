@@ -13,11 +13,11 @@ from gossip.agent.tags_file import TagsFile
 @gossip.sim.test(seeds=1)
 async def test_a_failed_write_is_logged_once_and_tried_until_it_succeeds(world, tmp_path, caplog):
     file = tmp_path / "not yet mounted/tags.json"
-    async with gossip.Node("web-1") as node:
-        async with TagsFile(Context(node, Own(tags_file=str(file)))).running():
-            await node.update_tags({"zone": "b"})
-            await asyncio.sleep(10)
-            file.parent.mkdir()
-            await world.until(file.exists, within=2)
+    node = gossip.Node("web-1")
+    async with node, TagsFile(Context(node, Own(tags_file=str(file)))).running():
+        await node.update_tags({"zone": "b"})
+        await asyncio.sleep(10)
+        file.parent.mkdir()
+        await world.until(file.exists, within=2)
     assert json.loads(file.read_text()) == {"zone": "b"}
     assert caplog.text.count("cannot be written") == 1

@@ -18,7 +18,7 @@ class Pulse:
     beat."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, interval: float, on_beat: Callable[[float], None]
+        self, loop: asyncio.AbstractEventLoop, interval: float, on_beat: Callable[[float], object]
     ) -> None:
         self._loop = loop
         self._interval = interval

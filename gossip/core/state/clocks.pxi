@@ -1,8 +1,8 @@
 # clocks.pxi: whether the clock of this node fits those of its pool, and what follows a correction.
 #
-# Of two versions of a shared record the later one wins, and nodes refuse one that is dated more than
-# a day ahead. So the shared writes of a node whose clock is days off would be lost. Beacons carry
-# the sender's clock, and a node that finds its own in the minority refuses such writes.
+# Of two versions of a shared record the later one wins, and nodes refuse one that is dated more
+# than a day ahead. So the shared writes of a node whose clock is days off would be lost. Beacons
+# carry the sender's clock, and a node that finds its own in the minority refuses such writes.
 #
 # A node reads the wall clock at its start and counts on from there, so a wall clock that jumps does
 # no harm. It follows a jump only if the jump looks like a correction.

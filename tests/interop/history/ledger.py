@@ -3,20 +3,30 @@ load it never overwrites a key, so a lost write stays lost. It prints one line o
 
 from __future__ import annotations
 
+import asyncio
 import json
 import sys
+from collections.abc import Callable
 from typing import Any
 
-from tests.interop.history.client import Client
+from tests.interop.history.client import PAUSE, Client
+from tests.waiting import until
 
 ROUNDS = 10
 
 
+def poll(condition: Callable[[], Any]) -> Any:
+    return asyncio.run(until(condition, seconds=60, every=PAUSE))
+
+
 def told(client: Client, method: str, path: str, body: Any = None) -> Any:
     """Asks until the agent has a leader, and the key."""
-    while (answer := client.ask(method, path, body))[0] != 200:
-        pass
-    return json.loads(answer[1])
+
+    def answer() -> bytes | None:
+        status, data = client.ask(method, path, body)
+        return data if status == 200 else None
+
+    return json.loads(poll(answer))
 
 
 def work(client: Client, prefix: str) -> dict[str, list[Any]]:
@@ -40,6 +50,12 @@ def stored(client: Client, last: str) -> Any:
     return told(client, "GET", "kv/ledger/?keys&stale")
 
 
+def voters(client: Client, count: str) -> None:
+    """Waits until the group has this many voters."""
+    poll(lambda: client.ask("GET", "status/peers")[1].count(b":") >= int(count))
+
+
 if __name__ == "__main__":
     port, action, argument = sys.argv[1:]
-    print(json.dumps({"work": work, "stored": stored}[action](Client("", int(port)), argument)))
+    act = {"work": work, "stored": stored, "voters": voters}[action]
+    print(json.dumps(act(Client("", int(port)), argument)))

@@ -12,14 +12,11 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
-from tests.interop.engine.pool import PACKAGES, ROOT, SITE, WITHIN, last
+from tests.interop.engine.pool import PACKAGES, ROOT, SITE, WITHIN
 from tests.interop.lab.agents import process
 
 if TYPE_CHECKING:
     from tests.interop.history.run import Agent, Run
-
-VOTE_SECONDS = 25.0
-"""Until both new engines vote, one after the other."""
 
 
 async def python(agent: Agent, module: str, *arguments: object) -> str:
@@ -66,7 +63,7 @@ async def recovered(run: Run, survivor: Agent) -> None:
     for token in "LockIndex", "ModifyIndex":
         fences = before[token] + missed[token] + after[token]
         assert all(a < b < 2**31 for a, b in pairwise(fences)), (token, fences)
-    await last(VOTE_SECONDS)
+    await ledger(survivor, "voters", 3)
     for each in survivor, *lost:
         has = await ledger(each, "stored", after["keys"][-1])
         assert {*before["keys"], *had} <= {*has}, each.name

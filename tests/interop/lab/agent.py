@@ -20,11 +20,14 @@ class Agent(Process):
         self.options = [f"--{name}={value}" for name, value in places.items()]
         self.options += [f"--name={name}", f"--data-dir={self.folder / 'data'}", *options]
 
-    async def start(self, *before):
-        """before: what its command begins with."""
+    async def start(self, *before, site=None):
+        """before: what its command begins with. site: the build of an older release."""
         self.log.clear()
         self._silent = False
-        await self.begin([*before, *GOSSIP, "agent", *self.options], self.started)
+        older = "env", f"PYTHONPATH={site}", sys.executable, "-P", "-m", "gossip"
+        await self.begin(
+            [*before, *(older if site else GOSSIP), "agent", *self.options], self.started
+        )
 
     async def started(self):
         await self.until(

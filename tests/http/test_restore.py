@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gzip
 import itertools
+import os
 import random
 import tracemalloc
 
@@ -166,21 +167,29 @@ async def test_an_interrupted_restore_says_so_and_can_be_repeated(monkeypatch, c
         assert verify((await ask(a.address, "snapshot")).body).warnings == []
 
 
-async def test_no_rule_is_relaxed_until_other_members_have_had_time(monkeypatch, caplog):
-    monkeypatch.setattr(restore, "REPAIR_SECONDS", 3600)
+@pytest.mark.parametrize("stops", [False, True])
+async def test_no_rule_is_relaxed_while_a_member_lacks_the_stricter_ones(
+    monkeypatch, caplog, stops
+):
+    monkeypatch.setattr(restore, "CONFIRM_SECONDS", 3600 if stops else 0.01)
     monkeypatch.setattr("gossip.servers.http.connections.CLOSING", 0.01)
+    monkeypatch.setattr("gossip._io.drivers.checksums.checksum", lambda *_: os.urandom(32))
     async with server("a") as a:
         node = a.services.node
         await ask(a.address, "snapshot", snapshot(rule("*", "db", "deny")))
         async with server("b", node) as b:
             await until(lambda: node.stats().serf["record_peers"])
-            new = snapshot(rule("web", "db", "deny"))
+            new = snapshot(rule("web", "db", "deny"), key("new"))
             asking = asyncio.create_task(ask(a.address, "snapshot", new))
             await until(lambda: "intention/web/db" in records(b))
-            await a.close()
-            await asyncio.gather(asking, return_exceptions=True)
+            if stops:
+                await a.close()
+                await asyncio.gather(asking, return_exceptions=True)
+                assert "the agent stops; the restore was interrupted" in caplog.text
+            else:
+                assert "have not confirmed the stricter ones: b;" in (await asking).text
+                assert "kv/new" in records(a)
             assert "intention/*/db" in records(a)
-            assert "the agent stops; the restore was interrupted" in caplog.text
 
 
 def test_no_order_of_the_changes_allows_a_call_that_both_sets_of_rules_deny():

@@ -71,6 +71,7 @@ SHOWN = frozenset(
             for name in ("host.Host", "world.World", "world.test")
         ),
         ("gossip/_io/simulated.py", "gossip.memberlist.Memberlist"),
+        ("gossip/_io/drivers/checksums.py", "gossip.node.Node"),
         ("gossip/cli/decode.py", "gossip._io.key_sources.find_keys"),
         ("gossip/cli/doctor/seed.py", "gossip._io.reporting.outside"),
         ("gossip/cli/members.py", "gossip._io.reporting.outside.pool_at"),
@@ -98,6 +99,7 @@ SHOWN = frozenset(
         ),
         ("gossip/servers/dns/server.py", "gossip._dns.key_of"),
         ("gossip/servers/http/connections.py", "gossip._io.door.Door"),
+        ("gossip/servers/http/restore.py", "gossip._io.drivers.checksums.wait_for_members"),
         *(
             ("gossip/mesh/sockets.py", f"gossip._io.{name}")
             for name in ("door.MORE_FILES", "door.files_max", "door.not_bound", "listener.Listener")

@@ -12,13 +12,16 @@ from typing import Any
 
 from gossip._io import bounds
 from gossip._io.calling import call
+from gossip._io.drivers import checksums
 from gossip._io.drivers.layer import Host
 from gossip._io.files import on_disk, replace_file
 from gossip._serf import answers, conflict, key_queries, testimony
 from gossip._serf.layer import Layer
 from gossip._serf.messages import KeyResponse, encode_key_response
+from gossip._serf.state import OwnRecords
 from gossip._serf.wire import WireError
 from gossip.keyring import Keyring
+from gossip.members import decode_name
 
 _log = logging.getLogger("gossip")
 
@@ -26,7 +29,8 @@ _log = logging.getLogger("gossip")
 class InternalQueries:
     """Answers the internal queries of one node. Changes of keys run one after the other."""
 
-    def __init__(self, host: Host, layer: Layer[Any]) -> None:
+    def __init__(self, host: Host, layer: Layer[Any], state: OwnRecords | None) -> None:
+        self._state = state
         self._host = host
         self._layer = layer
         self._ring = host.keyring
@@ -41,6 +45,9 @@ class InternalQueries:
         """Answers now or later. Unknown queries get no answer."""
         if name == testimony.QUERY and len(self._tasks) < bounds.CALLS_MAX:
             self._begin(self._testify(handle, payload))
+            return
+        if name == checksums.QUERY and self._state is not None:
+            self._respond(handle, checksums.checksum(self._state.shared, decode_name(payload)))
             return
         if name in answers.CHANGES and len(self._tasks) < bounds.KEY_CHANGES_WAITING:
             self._begin(self._change(handle, name, payload))

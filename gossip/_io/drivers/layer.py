@@ -104,7 +104,7 @@ class PlainLayer:
     """The layer of a `Memberlist`: users get the core's events unchanged."""
 
     mark = b""
-    cannot: tuple[str, ...] = ("topics", "packet_requests")
+    cannot: tuple[str, ...] = ("topics", "packet_requests", "checksums")
 
     def __init__(self, meta: bytes) -> None:
         self.meta = meta

@@ -83,6 +83,7 @@ class SerfLayer(Layer[Query]):
         self._asked = Queries(self._cancel)
         super().__init__(name, config, seed, self._asked)
         self.cannot: tuple[str, ...] = () if config.topics else ("topics",)
+        self.cannot += () if config.state else ("checksums",)
         self.topic_counts: dict[str, int] = {}
         self.state: State | None = None
         self._running: Running | None = None
@@ -114,7 +115,7 @@ class SerfLayer(Layer[Query]):
 
                 self._file = StateFile(Path(self.config.state_path), self.records, host)
         self._clock_check = Pulse(host.loop, bounds.CLOCK_SECONDS, lambda _: self.follow_clock())
-        self.answers = InternalQueries(host, self)
+        self.answers = InternalQueries(host, self, self.state)
         self.asking, self.answering = Asking(host), Answering(host)
         if self.config.snapshot_path is not None:
             self.recorder = Recorder(

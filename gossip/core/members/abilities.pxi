@@ -16,6 +16,7 @@ cdef struct abilities_t:
     uint32_t silence            # it sends pulses, helps in inquiries, and passes their news on
     uint32_t topics             # it takes connections for topics at its gossip port
     uint32_t packet_requests    # it takes questions in packets, and runs each at most once
+    uint32_t checksums          # it answers the query for a checksum of its shared records
 
 cdef enum:
     ABILITY_BITS = 0x3FFFFFFF   # those that the wire may have

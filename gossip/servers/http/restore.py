@@ -12,6 +12,8 @@ from contextlib import suppress
 from typing import Any, TypeVar
 
 import gossip
+from gossip._io.drivers.checksums import wait_for_members
+from gossip._text import printable
 from gossip.catalog.external import EXTERNAL
 from gossip.catalog.intentions import replacement_steps
 from gossip.catalog.kv import KEY, check_entry, coded
@@ -34,9 +36,8 @@ SLICE_BYTES = 1 << 18
 SPREAD_SECONDS = 10.0
 """The longest wait until the written records have been sent to other members."""
 
-REPAIR_SECONDS = 3.0
-"""The wait between the two steps that replace the intentions. A member that lost a packet of the
-first step notices that after about a second, and fetches the records."""
+CONFIRM_SECONDS = 60.0
+"""The longest wait until all members have the first of the two steps that replace intentions."""
 
 _log = logging.getLogger("gossip")
 
@@ -166,7 +167,7 @@ class Restore:
         if self._added > shared.room:  # otherwise deletions wait until the new data is there
             await self._delete([*self._obsolete, *self._shrinking])
         self._put(UNFINISHED, self._pool.here.encode(errors="replace"))
-        await self._write_rules()  # before the keys, whose packets would delay those of the rules
+        late = await self._write_rules()  # first: the packets of many keys would delay the rules
         checks_first = sorted(self._external, key=lambda key: f"/{SERVICE}" in key)
         async for key in _paced(checks_first):
             self._put(key, self._external[key])
@@ -174,25 +175,34 @@ class Restore:
             async for row in _paced_rows(self._data):
                 if row.kind == "key":
                     self._put(KEY + row.name, _record_value(row))
-        await self._delete([*self._obsolete, UNFINISHED])
+        await self._delete(self._obsolete)
+        if late:
+            raise gossip.StateError(
+                "no intention was relaxed, because these members have not confirmed the stricter "
+                f"ones: {printable(', '.join(late[:5]))}; see `gossip doctor`, or stop them"
+            )
+        await self._delete([UNFINISHED])
         await self._spread()
 
-    async def _write_rules(self) -> None:
+    async def _write_rules(self) -> list[str]:
+        """Returns the members that lack the first step. If any does, the second is left out."""
         book = self._pool.calls.book
         if book.is_atomic:
             if changes := self._rule_changes():
                 book.write(changes)
-            return
+            return []
         stricter, looser = replacement_steps(book.read(), self._rules)
-        for part in _slices(stricter.items()):
-            book.write(dict(part))
-            await self._spread()
-        # Records arrive in any order, so the other members need the first step before the second
-        # one is sent. That holds also if an interrupted restore has just written the first step.
-        if looser and self._pool.services.node.stats().serf["record_peers"]:
-            await asyncio.sleep(REPAIR_SECONDS)
-        for part in _slices(looser.items()):
-            book.write(dict(part))
+        await self._write_step(stricter)
+        # Even if the first step is empty: an interrupted restore may have just written it.
+        node = self._pool.services.node
+        late = await wait_for_members(node, INTENTION, CONFIRM_SECONDS) if looser else []
+        if not late:
+            await self._write_step(looser)
+        return late
+
+    async def _write_step(self, changes: dict[str, bytes | None]) -> None:
+        for part in _slices(changes.items()):
+            self._pool.calls.book.write(dict(part))
             await self._spread()
 
     def _put(self, key: str, value: bytes) -> None:

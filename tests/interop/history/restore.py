@@ -26,6 +26,7 @@ from tests.waiting import until
 if TYPE_CHECKING:
     from tests.interop.history.run import Agent, Run
 
+RELEASE = ROOT / "build/peers/released/d305b21"
 CLIENT = "tests.interop.history.restore_client"
 
 # Both sets deny the calls of SOURCES, but by different rules: most mixtures allow one of them.
@@ -62,6 +63,13 @@ async def _all_have(run: Run, wanted: Mapping[str, Any]) -> None:
     await run.all(lambda agent: until(lambda: has(agent), WITHIN))
 
 
+async def _restart(agent: Agent, site: Path) -> None:
+    agent.site = site
+    await agent.end(signal.SIGTERM)
+    await agent.start()
+    await agent.answers()
+
+
 async def _collect(watcher: Process, seen: list[dict[str, str]]) -> None:
     assert watcher.stdout is not None
     async for line in watcher.stdout:
@@ -81,7 +89,7 @@ async def restored(run: Run, agent: Agent) -> None:
     """No agent ever allows a call that both sets of rules deny, and fences only grow."""
     good, bad = run.folder / "good.snap", run.folder / "bad.snap"
     bad.write_bytes(snapshots.snapshot(snapshots.key("r/bad"), snapshots.key("k" * 2000)))
-    other = next(each for each in run.agents if each is not agent)
+    other, *_, third = (each for each in run.agents if each is not agent)
     fences: defaultdict[str, list[int]] = defaultdict(list)
 
     async def lock(*keys: str) -> None:
@@ -118,12 +126,15 @@ async def restored(run: Run, agent: Agent) -> None:
         assert (code, "nothing was restored" in said) == (1, True), said
         assert await _client(agent, "look", True) == later
 
+        await _restart(third, RELEASE)  # for it the restore waits some seconds between two steps
+        await _all_have(run, later)
         restoring = tasks.create_task(_snapshot(agent, "restore", good))
         await until(lambda: seen[other.name][-1] != LATER_RULES, WITHIN)
-        await agent.end(signal.SIGKILL)  # it now waits between the two steps of the rules
+        await agent.end(signal.SIGKILL)
         code, said = await restoring
         assert (code, "the restore was interrupted" in said) == (3, True), said
         await agent.start()
+        await _restart(third, PACKAGES)
         await agent.answers()
         await lock("saved-lock", "later-lock")
 

@@ -90,7 +90,7 @@ func TestAFolderOfALostGroupBecomesAGroupOfItsOwn(t *testing.T) {
 	end()
 	began := time.Now()
 	for _, really := range []bool{false, true} {
-		found, err := look(directory, really)
+		found, err := look(directory, really, 1000)
 		if err != nil || found.Group != who.Group || found.Voters != 1 || found.Index == 0 {
 			t.Fatal(found, err)
 		}

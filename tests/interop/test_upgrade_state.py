@@ -31,8 +31,9 @@ async def passes(writer, reader):
 @pytest.mark.parametrize("release", ["e8e75fa", "d305b21"])
 async def test_values_that_only_a_beacon_announces_go_both_ways_without_a_warning(release):
     with tempfile.TemporaryDirectory() as place, closing(Network()) as network:
-        old = Agent("old", network.host(1), Path(place))
-        new = Agent("new", network.host(2), Path(place), f"--join={network.host(1)}")
+        first, second = network.host(1), network.host(2)
+        old = Agent("old", first, Path(place), f"--dns={first}:8600")
+        new = Agent("new", second, Path(place), f"--dns={second}:8600", f"--join={first}")
         try:
             await old.start(site=ROOT / "build/peers/released" / release)
             await new.start()

@@ -9,7 +9,7 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
+from functools import cache
 
 LINE_CHARACTERS_MAX = 100
 
@@ -72,8 +72,18 @@ SHOWN = frozenset(
         ),
         ("gossip/_io/simulated.py", "gossip.memberlist.Memberlist"),
         ("gossip/_io/drivers/checksums.py", "gossip.node.Node"),
+        ("gossip/sim/plugin.py", "gossip._io.environment.isolated"),
         ("gossip/cli/decode.py", "gossip._io.key_sources.find_keys"),
         ("gossip/cli/doctor/seed.py", "gossip._io.reporting.outside"),
+        *(
+            ("gossip/cli/local.py", f"gossip._io.{name}")
+            for name in (
+                *("addresses.is_here", "addresses.is_unspecified", "addresses.own_addresses"),
+                *("calling.call", "local_nodes.has_other_label", "local_nodes.local_nodes"),
+                *("reporting.outside.is_agent", "reporting.outside.pool_at"),
+            )
+        ),
+        ("gossip/cli/why.py", "gossip._io.calling.call"),
         ("gossip/cli/members.py", "gossip._io.reporting.outside.pool_at"),
         ("gossip/cli/seeds.py", "gossip._io.key_sources.find_keys"),
         *(
@@ -200,9 +210,9 @@ STRANGERS = re.compile(
 )
 
 
-@lru_cache(maxsize=1)
+@cache
 def nodes(text: str) -> list[ast.AST]:
-    """The syntax of a file; several rules ask for the same one in turn."""
+    """The syntax of a file; several rules ask for it."""
     return list(ast.walk(ast.parse(text)))
 
 

@@ -53,6 +53,7 @@ cdef struct owner_t:
     uint8_t has_clock               # a beacon has told it
     uint8_t is_older                # its process has run for longer than this one
     uint8_t standing
+    uint8_t sync_rank               # of this member in the first exchange; see sync.pxi
     uint8_t name_len
     # The name follows.
 

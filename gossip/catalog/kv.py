@@ -37,8 +37,6 @@ def decoded(data: bytes) -> tuple[bytes, int]:
 
 def check_entry(key: str, size: int, *, in_group: bool = False) -> None:
     """Raises ArgumentError if a key, with a value of `size` bytes, cannot be stored."""
-    if not key:
-        raise gossip.ArgumentError("a key must not be empty")
     if size > VALUE_BYTES_MAX:
         raise gossip.ArgumentError(f"the value has {size} bytes, and at most {VALUE_BYTES_MAX} fit")
     try:
@@ -96,6 +94,8 @@ class KV(MutableMapping[str, bytes]):
             raise gossip.StateError(
                 f"the agents with --raft have these keys: open a group with tag={GROUP_TAG!r}"
             )
+        if not key:
+            raise gossip.ArgumentError("a key must not be empty")
         data = checked_payload(value)
         check_entry(key, len(data))
         self._records[KEY + key] = coded(data, flags)

@@ -195,10 +195,11 @@ class KV:
 
         `Row.locks` is a fencing token, so it does not go back: a key that was ever locked gets the
         higher of its two counts plus a margin. If the backup lacks such a key, the key stays with
-        an empty value, because a deleted key would count from 1 again.
+        an empty value, because a deleted key would count from 1 again. The log continues a
+        margin above the backup's index, so `Lead.fence` grows even in a new group.
         """
         id, number = secrets.token_hex(8), 0
-        for number, page in enumerate(_with_raised_locks(pages, await self._lock_keys())):
+        for number, page in enumerate(_with_raised_tokens(pages, await self._lock_keys())):
             await self._requests.ask("restore", {**page, "id": id, "number": number, "more": True})
         last = {"id": id, "number": number + 1, "more": False, "wait": RESTORE_SECONDS}
         await self._requests.ask("restore", last, RESTORE_SECONDS)
@@ -215,20 +216,23 @@ class KV:
         return found
 
 
-def _with_raised_locks(
+def _with_raised_tokens(
     pages: Iterable[dict[str, Any]], present: dict[str, dict[str, Any]]
 ) -> Iterator[dict[str, Any]]:
-    """The pages of a backup, and then those of the `present` lock keys that it lacks."""
+    """The pages of a backup, those of the `present` lock keys that it lacks, and the new index."""
 
     def with_margin(row: dict[str, Any]) -> dict[str, Any]:
         locks = max(row.get("locks", 0), present.pop(row["key"], {}).get("locks", 0))
         return {**row, "locks": raised(locks)} if locks else row
 
+    index = 0
     for page in pages:
+        index = max(index, page.get("index", 0))
         yield {**page, "rows": [*map(with_margin, page.get("rows", ()))]}
     rest = [*present.values()]
     for start in range(0, len(rest), LOCKS_PER_PAGE):
         yield {"rows": [*map(with_margin, rest[start : start + LOCKS_PER_PAGE])]}
+    yield {"index": raised(index)}
 
 
 def _row(row: dict[str, Any]) -> Row:

@@ -150,7 +150,7 @@ def _row_in(line: bytes) -> Row:
         raise ValueError("it is not a JSON object")
     kind = next((kind for kind in ("key", "record", "id") if kind in fields), "")
     name = fields.get(kind)
-    if not kind or not name or not isinstance(name, str):
+    if not kind or not isinstance(name, str):
         raise ValueError("it has no name of a key, a record or a session")
     for number in _NUMBERS:
         if type(fields.get(number, 0)) is not int or not 0 <= fields.get(number, 0) < 1 << 64:

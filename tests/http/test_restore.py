@@ -42,7 +42,7 @@ def records(served):
         (key("flagged", flags=-1), 400, "row 3"),
         (key("flagged", flags="1"), 400, "'flagged'"),
         ({"key": "noise", "value": "not base64"}, 400, "'noise'"),
-        (key(""), 400, "row 3"),
+        (key(7), 400, "row 3"),
         (key("\ud800"), 413, "UTF-8"),
         (key("new"), 400, "'new' twice"),
         (record("config/limit", b"1"), 400, "'config/limit'"),

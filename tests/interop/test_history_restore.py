@@ -8,11 +8,14 @@ from pathlib import Path
 import pytest
 
 from gossip.consensus.fences import FENCE_MARGIN
+from gossip.desk.archive import read_rows
 from tests.http.client import ask
+from tests.http.snapshots import key, snapshot
 from tests.interop.engine.pool import ROOT, WITHIN
 from tests.interop.history.run import tried
 from tests.interop.lab.addresses import Network
 from tests.interop.lab.agent import GOSSIP, Agent
+from tests.interop.test_engine_kv import served
 from tests.waiting import until
 
 RELEASE = f"PYTHONPATH={ROOT}/build/peers/released/d305b21:{ROOT}/build/engine/d305b21"
@@ -22,6 +25,21 @@ RELEASE = f"PYTHONPATH={ROOT}/build/peers/released/d305b21:{ROOT}/build/engine/d
 @pytest.mark.parametrize("raft", [False, True])
 async def test_no_restore_allows_a_denied_call_or_lowers_a_fence(raft):
     await tried(raft, ["restored"])
+
+
+@pytest.mark.cell(1)
+async def test_a_new_group_takes_many_short_keys_or_none_and_continues_above_the_snapshot():
+    many = [key(f"{n}", b"", version=500) for n in range(60_000)]  # more JSON than a frame holds
+    data = await asyncio.to_thread(snapshot, *many)  # other tests share this event loop
+    async with served() as server:
+        address = server.address
+        assert (await ask(address, "snapshot", data)).json == {"Keys": 60_000}
+        await ask(address, "kv/new", b"1")
+        assert (await ask(address, "kv/new")).json[0]["ModifyIndex"] > 500 + FENCE_MARGIN
+        saved = read_rows((await ask(address, "snapshot")).body)
+        assert await asyncio.to_thread(sum, (1 for _ in saved)) == 60_001
+        assert (await ask(address, "snapshot", snapshot())).json == {"Keys": 0}
+        assert (await ask(address, "kv/?keys")).json == []
 
 
 class OfLastRelease(Agent):

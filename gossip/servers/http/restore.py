@@ -55,9 +55,7 @@ class Restore:
         self._rules: dict[str, bytes] = {}
         self._external: dict[str, bytes] = {}
         self._obsolete: list[str] = []  # keys of records that the snapshot lacks
-        self._shrinking: list[
-            str
-        ] = []  # keys of records whose new values are no longer than the old
+        self._shrinking: list[str] = []  # keys of records that change, but do not grow
         self._added = self._freed = self._last_added = 0  # bytes of records
         self._has_begun = False  # whether anything may have changed
 

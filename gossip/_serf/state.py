@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from gossip._checks import checked_name, checked_payload, value_errors
 from gossip._kept import Kept
-from gossip.errors import ArgumentError, NoRoomError, WrongTypeError
+from gossip.errors import ArgumentError, ClockError, NoRoomError, WrongTypeError
 from gossip.members import Status, decode_name, encode_name
 from gossip.records import Change, Record, RecordChanged, RecordDeleted, RecordsSnapshot
 
@@ -247,6 +247,7 @@ class Writable(RecordsOf, MutableMapping[str, bytes]):
         Raises:
             ArgumentError: the key or the value is too long.
             NoRoomError: there are too many records; nothing has changed.
+            ClockError: the record is shared, and this node's clock is days off.
         """
         name, data = checked_key(key), checked_payload(value, "the value of a record")
         self._write(name, data)
@@ -265,6 +266,8 @@ class Writable(RecordsOf, MutableMapping[str, bytes]):
         try:
             with value_errors():
                 return self._reach.put(lambda records, now: records.put(key, value, shared, now))
+        except PermissionError as error:
+            raise ClockError(str(error)) from None
         except RuntimeError as error:
             if type(error) is not RuntimeError:
                 raise
@@ -305,6 +308,36 @@ class SharedRecords(Writable):
 
     def __init__(self, reach: Reach) -> None:
         super().__init__(reach, "")
+
+    # For agents, which check a restore or an import before they write it.
+
+    @property
+    def room(self) -> int:
+        """Bytes that are left for records. Below 0, writes raise NoRoomError."""
+        return self._reach.look().room
+
+    def growth(self, key: str, value: bytes | None) -> int | None:
+        """By how many bytes a write, or with None a deletion, would lower `room`. Returns None if
+        the write would change nothing. Writes nothing.
+
+        Raises:
+            ArgumentError: the key or the value is too long, for this node or for another member.
+            ClockError: this node's clock is days off.
+        """
+        try:
+            with value_errors():
+                return self._reach.look().growth(checked_key(key), value)
+        except PermissionError as error:
+            raise ClockError(str(error)) from None
+
+    def scan(self, prefix: str) -> Iterator[list[str]]:
+        """The keys under a prefix, in slices that each take little time and memory. If records
+        change between two slices, a key can come twice."""
+        name, place, more = checked_prefix(prefix), (0, 0, 0), True
+        while more:
+            seen = self._reach.look().changes(name, b"", *place)
+            place, more, rows = seen or ((0, 0, 0), True, [])  # None: the place is forgotten
+            yield [decode_name(row[1]) for row in rows if row[2] is not None]
 
 
 class OwnRecords(Writable):

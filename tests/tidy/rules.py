@@ -53,6 +53,7 @@ HELPERS = frozenset(
         "_guard",
         "_kept",
         "_patience",
+        "_pickles",
         "_plain",
         "_settings",
         "_tasks",
@@ -71,6 +72,7 @@ SHOWN = frozenset(
             for name in ("host.Host", "world.World", "world.test")
         ),
         ("gossip/_io/simulated.py", "gossip.memberlist.Memberlist"),
+        ("gossip/_io/drivers/checksums.py", "gossip.node.Node"),
         ("gossip/sim/plugin.py", "gossip._io.environment.isolated"),
         ("gossip/cli/decode.py", "gossip._io.key_sources.find_keys"),
         ("gossip/cli/doctor/seed.py", "gossip._io.reporting.outside"),
@@ -110,6 +112,7 @@ SHOWN = frozenset(
         ),
         ("gossip/servers/dns/server.py", "gossip._dns.key_of"),
         ("gossip/servers/http/connections.py", "gossip._io.door.Door"),
+        ("gossip/servers/http/restore.py", "gossip._io.drivers.checksums.wait_for_members"),
         *(
             ("gossip/mesh/sockets.py", f"gossip._io.{name}")
             for name in ("door.MORE_FILES", "door.files_max", "door.not_bound", "listener.Listener")
@@ -174,6 +177,7 @@ ROOM_OF = {
             "_guard",
             "_kept",
             "_names",
+            "_pickles",
             "_plain",
             "_pydantic",
             "_settings",

@@ -23,6 +23,7 @@ from gossip._io import bounds
 from gossip._io.closing import close_all
 from gossip._io.drivers.internal import InternalQueries
 from gossip._io.drivers.layer import Host
+from gossip._io.drivers.pulse import Pulse
 from gossip._io.drivers.questions import notes
 from gossip._io.drivers.questions.answering import Answering
 from gossip._io.drivers.questions.asking import Asking
@@ -83,6 +84,7 @@ class SerfLayer(Layer[Query]):
         self._asked = Queries(self._cancel)
         super().__init__(name, config, seed, self._asked)
         self.cannot: tuple[str, ...] = () if config.topics else ("topics",)
+        self.cannot += () if config.state else ("checksums",)
         self.topic_counts: dict[str, int] = {}
         self.state: State | None = None
         self._running: Running | None = None
@@ -117,7 +119,8 @@ class SerfLayer(Layer[Query]):
                 from gossip._io.drivers.state_file import StateFile
 
                 self._file = StateFile(Path(self.config.state_path), self.records, host)
-        self.answers = InternalQueries(host, self)
+        self._clock_check = Pulse(host.loop, bounds.CLOCK_SECONDS, lambda _: self.follow_clock())
+        self.answers = InternalQueries(host, self, self.state)
         self.asking, self.answering = Asking(host), Answering(host)
         if self.config.snapshot_path is not None:
             self.recorder = Recorder(
@@ -139,6 +142,8 @@ class SerfLayer(Layer[Query]):
     def started(self) -> None:
         """The core runs."""
         self.answering.start()
+        if self.records is not None:
+            self._clock_check.start()
         if self._file is not None:
             self._file.start()
         if self.recorder is not None:
@@ -161,6 +166,7 @@ class SerfLayer(Layer[Query]):
     async def close(self) -> None:
         """Called after the core has stopped."""
         await close_all(
+            self._clock_check.stop,
             self.asking.close,
             self.answering.close,
             self.coalescer.close,
@@ -179,12 +185,14 @@ class SerfLayer(Layer[Query]):
 
     def forked(self) -> None:
         """In a child process: nothing is written any more."""
+        self._clock_check.stop()
         if self.recorder is not None:
             self.recorder.silence()
         if self._file is not None:
             self._file.silence()
 
     def abandon(self) -> None:
+        self._clock_check.stop()
         self.asking.close()
         for file in self.recorder, self._file:
             if file is not None:

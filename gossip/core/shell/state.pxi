@@ -4,7 +4,6 @@
 cdef enum:
     ROWS_LOOKED_AT = 1024               # in one call, so that no thread waits long for the core
     ROWS_BYTES = 1 << 18
-    CLOCK_MOVED_NS = 60000000000
 
 cdef tuple _WRITE_ERRORS = (
     None,
@@ -17,6 +16,8 @@ cdef tuple _WRITE_ERRORS = (
     "upgrade it first",
     f"{{!r}} takes {RECORDS_OWN_OLD} records of a node, with {RECORDS_OWN_BYTES_OLD} bytes: "
     "upgrade it first",
+    "the clock of this node differs from those of its pool by more than a day, so the pool would "
+    "lose this write: correct the clock, as with `timedatectl set-ntp true`",
 )
 assert len(_WRITE_ERRORS) == WRITE_UNKNOWN
 
@@ -122,11 +123,15 @@ cdef class Records:
             raise MemoryError()
         self.swim = swim
 
-    def follow(self, int64_t clock_ns, int64_t now):
-        cdef state_t* state = state_of(self.swim._hold())
-        cdef bint moved = clock_ns - now - state.wall_ns > CLOCK_MOVED_NS
+    def follow(self, int64_t clock_ns, int64_t now, bint behind):
+        cdef swim_t* s = self.swim._hold()
+        cdef int64_t wall_ns = clock_ns - now
+        cdef bint moved
+        s.now_ns = now
+        moved = is_correction(s, state_of(s), wall_ns) or (
+            behind and wall_ns - state_of(s).wall_ns > CLOCK_MOVED_NS)
         if moved:
-            state.wall_ns = clock_ns - now
+            correct_clock(s, wall_ns)
         self.swim._let_go()
         return bool(moved)
 
@@ -135,12 +140,49 @@ cdef class Records:
         cdef slice_t value_ = view_or_nil(value)
         cdef swim_t* s = self.swim._hold()
         cdef state_t* state = state_of(s)
-        cdef uint8_t[NAME_BYTES_MAX] old
-        cdef slice_t name = slice_of(old, 0)
-        cdef int result
         s.now_ns = now
         s.out = self.swim.out
-        result = write_record(s, state.shared if shared else state.own, key_, value_)
+        return self._end_write(
+            s, write_record(s, state.shared if shared else state.own, key_, value_))
+
+    def growth(self, bytes key not None, value):
+        cdef heard_t record
+        cdef swim_t* s
+        cdef const record_t* held = NULL
+        cdef int64_t growth
+        cdef bint same
+        cdef int result
+        record.key = view_of(key)
+        record.value = view_or_nil(value)
+        s = self.swim._hold()
+        record.owner = owner_name(state_of(s).shared)
+        if record.key.len <= RECORD_KEY_BYTES_MAX:
+            held = records_find(&state_of(s).records, state_of(s).shared, record.key,
+                                record_id(record.owner, record.key))
+        same = held != NULL and says_the_same(held, &record)
+        growth = RECORD_COST + record.key.len + record.value.len
+        if held != NULL:
+            growth -= <int64_t>record_bytes(held)
+        result = may_write(s, held, &record)
+        if is_clock_wrong(s):
+            result = WRITE_CLOCK
+        elif same:
+            result = WRITE_UNKNOWN
+        elif result == WRITE_NO_ROOM:       # earlier writes of the caller may make room
+            result = WRITE_OK
+        return growth if self._end_write(s, result) else None
+
+    @property
+    def room(self):
+        cdef int64_t room = write_room(state_of(self.swim._hold()))
+        self.swim._let_go()
+        return room
+
+    cdef object _end_write(self, swim_t* s, int result):
+        """Release the lock, and raise the error of a `WriteResult`. Returns whether it is
+        WRITE_OK."""
+        cdef uint8_t[NAME_BYTES_MAX] old
+        cdef slice_t name = slice_of(old, 0)
         if result == WRITE_VALUE_OLD or result == WRITE_MANY_OLD:
             name = owner_name(find_old_peer(s))
             memcpy(old, name.ptr, name.len)
@@ -149,6 +191,8 @@ cdef class Records:
         if result != WRITE_OK and result != WRITE_UNKNOWN:
             text = _WRITE_ERRORS[result].format(bytes_of(name).decode(errors="backslashreplace"))
             too_long = WRITE_KEY_LONG, WRITE_VALUE_LONG, WRITE_VALUE_OLD
+            if result == WRITE_CLOCK:
+                raise PermissionError(text)
             raise (ValueError if result in too_long else RuntimeError)(text)
         return result == WRITE_OK
 
@@ -167,7 +211,7 @@ cdef class Records:
                 raise ValueError(f"{key!r} is the key of no sound record")
             s = self.swim._hold()
             s.now_ns = now
-            hear_record(s, &heard, record_id(heard.owner, heard.key), True)
+            load_record(s, &heard)
             self.swim._let_go()
 
     def resume(self, uint64_t hours, bint doubt, int64_t since, int64_t now):

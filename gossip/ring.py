@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from heapq import nlargest
 from itertools import repeat
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeAlias, TypeVar, overload
+from weakref import WeakSet
 
 from xxhash import xxh3_64_intdigest
 
@@ -50,6 +51,7 @@ KEPT_KEY_BYTES_MAX = 512
 """The owners of longer keys are not kept: the keys would take too much memory."""
 
 _log = logging.getLogger("gossip")
+_warned: WeakSet[Memberlist] = WeakSet()  # by node: some programs make a ring for each request
 
 _LIVING = (Status.ALIVE, Status.SUSPECT, Status.LEAVING)
 _MOVES = (MemberJoined, MemberUpdated, MemberLeft, MemberFailed, MemberReaped)
@@ -98,7 +100,7 @@ class Ring(Generic[N]):
         where: only members with these tags, or those for which this function of a `Member` returns
             True. The members of a `Memberlist` have no tags, so there it must be a function.
         **tags: only members with these tags, as in `Node.alive`. A ring with neither `where` nor
-            tags has all members, agents too, and logs one warning if it has agents and programs.
+            tags has all members, agents too, and warns once per node if it has agents and programs.
     """
 
     def __init__(self, node: N, *, where: Where | None = None, **tags: str) -> None:
@@ -252,7 +254,7 @@ class Ring(Generic[N]):
             raise ClosedError(f"node {self._node.name} is closed")
         if places.version != living.version:
             places = self._places = living.places(self._where)
-            if self._warns:
+            if self._warns and self._inner not in _warned:
                 self._warn_if_mixed(places.members)
         return places
 
@@ -260,7 +262,7 @@ class Ring(Generic[N]):
         """An agent runs none of the program's code, so the keys that it owns are not served."""
         agents = [one.name for one in members if is_agent(one)]
         if 0 < len(agents) < len(members):
-            self._warns = False
+            _warned.add(self._inner)
             text = (
                 "%s: a ring has agents beside programs, and they own keys too: %s. Give the "
                 "programs a tag, and choose them with Ring(node, role=...) or where="

@@ -44,6 +44,7 @@ async def test_a_ring_of_all_members_keeps_agents_and_warns_once(world, caplog):
         assert name in {ring.owner(str(key)).name for key in range(50)}
     assert names(gossip.Ring(node, role="web")) == ["web"]
     assert len(names(gossip.Ring(node, where={}))) == 3
+    assert len(names(gossip.Ring(node))) == 3  # a second ring does not repeat the warning
     (warning,) = caplog.messages
     assert "agent-1" in warning
     assert "where=" in warning

@@ -32,6 +32,7 @@ FAULTS_MAX = 3
 """After this many nodes that hang or reject the request, no further one is asked."""
 
 _GIVE_LABEL = "give the label of its pool with --label"
+_NO_PROGRAM = ". No program's node was found either; check GOSSIP_LABEL and GOSSIP_BIND"
 
 
 @dataclass
@@ -100,13 +101,14 @@ def ask_agent_or_node(
             pool = LocalPool(*keys_and_label(None, ""), skip_agents=True)
         except ConfigError:
             raise error from None
-        return _first_read(pool, error.message)
+        return _first_read(pool, error.message, _NO_PROGRAM)
 
 
-def _first_read(pool: LocalPool, failure: str) -> LocalPool:
+def _first_read(pool: LocalPool, failure: str, hint: str = "") -> LocalPool:
+    """hint: what is added to `failure` if no node is found."""
     try:
         if not asyncio.run(pool.read()):
-            raise NoAgent(failure)
+            raise NoAgent(failure + hint)
     except RequestError as error:
         raise NoAgent(printable(one_line(f"{failure}; {error}"))) from None
     click.echo(f"Asked the node at {pool.address}, without joining its pool.", err=True)

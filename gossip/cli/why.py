@@ -70,6 +70,8 @@ def command(
     answer = {**as_json(name, why, now, lost), "log": log}
     if log is not None:
         answer["verdict"] = f"The agent's log has {len(log)} such lines."
+    elif isinstance(result, LocalPool) and "gossip force-leave" in answer["verdict"]:
+        answer["verdict"] += " (that command needs an agent)"
     if out.as_json:
         out.json(answer)
     else:

@@ -71,6 +71,7 @@ async def test_a_failed_member_is_explained(bind):
         await until(lambda: a.member("b").status == "failed")
         why, doctor = await run("why", "b"), await run("doctor")
     assert (why.exit_code, "Its process is gone" in why.stdout) == (1, True)
+    assert why.stdout.endswith("force-leave b (that command needs an agent)\n")
     assert (doctor.exit_code, "1 of 2 members failed: b" in doctor.stdout) == (1, True)
 
 
@@ -89,6 +90,13 @@ async def test_a_worker_on_a_free_port_is_found_after_the_first_has_ended(bind):
     async with serf_node("a", bind=bind) as a, serf_node("b", bind=bind):
         await a.close()
         assert (await statuses())["b"] == "alive"
+
+
+async def test_a_forgotten_label_is_named_when_no_worker_has_the_port(bind):
+    async with serf_node("a", bind=bind) as a, serf_node("b", bind=bind, label="shop"):
+        await a.close()
+        done = await run("members")
+        assert (done.exit_code, "check GOSSIP_LABEL" in done.stderr) == (3, True)
 
 
 async def test_key_and_label_come_from_options_or_the_environment(bind, tmp_path, monkeypatch):

@@ -150,6 +150,24 @@ async def test_a_holder_that_ends_while_it_is_called_does_not_fail_a_start(monke
     assert "it starts" not in caplog.text
 
 
+async def test_a_holder_that_is_replaced_during_a_start_causes_no_warning(monkeypatch, caplog):
+    check = Neighbour.check
+
+    async def check_with_a_successor(self, driver):
+        with socket.create_server(PORT):
+            await check(self, driver)
+
+    monkeypatch.setattr(Neighbour, "check", check_with_a_successor)
+    with (
+        socket.socket(type=socket.SOCK_DGRAM) as packets,
+        local_nodes.register(PORT, "", PORT.port),
+    ):
+        packets.bind(PORT)
+        async with workers() as start:
+            await start()
+    assert "it starts without" not in caplog.text
+
+
 async def test_nodes_without_a_name_on_port_0_get_different_names():
     async with workers() as start:
         first = await start(bind=f"{PORT.host}:0")

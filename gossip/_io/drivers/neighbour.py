@@ -150,7 +150,8 @@ class Neighbour:
         elif await self._is_no_node(driver):
             why = "it listens for TCP but not for UDP: is this the port of a gossip node?"
             raise self._stranger(f"a process that cannot be joined: {why}")
-        elif self._error and await self.listens():
+        elif self._error and "refused" not in self._error and await self.listens():
+            # After a refusal, the process that listens now is a new one, which joins by itself.
             text = "%s: it starts without the process that has %s: %s"
             _log.warning(text, driver.name, self._place, self._error)
 

@@ -2,14 +2,16 @@
 
 cd examples
 pip install channels uvicorn websockets
-uvicorn --workers 3 --lifespan off channels_chat:app
+uvicorn --workers 3 channels_chat:app
 python -m websockets ws://127.0.0.1:8000/rooms/7        # in several terminals
 """
 
 import os
+from typing import Any
 
 from channels.generic.websocket import AsyncWebsocketConsumer
-from channels.routing import URLRouter
+from channels.layers import get_channel_layer
+from channels.routing import ProtocolTypeRouter, URLRouter
 from django.conf import settings
 from django.urls import path
 
@@ -35,4 +37,14 @@ class Chat(AsyncWebsocketConsumer):
         await self.send(event["text"])
 
 
-app = URLRouter([path("rooms/<slug:name>", Chat.as_asgi())])
+async def lifespan(scope: object, receive: Any, send: Any) -> None:
+    """Leaves the pool at shutdown: uvicorn ends its workers without running exit handlers."""
+    await receive()
+    await send({"type": "lifespan.startup.complete"})
+    await receive()
+    await get_channel_layer().close()
+    await send({"type": "lifespan.shutdown.complete"})
+
+
+rooms = URLRouter([path("rooms/<slug:name>", Chat.as_asgi())])
+app = ProtocolTypeRouter({"websocket": rooms, "lifespan": lifespan})

@@ -2,7 +2,9 @@
 
     from gossip.contrib.socketio import AsyncGossipManager
 
-    sio = socketio.AsyncServer(async_mode="asgi", client_manager=AsyncGossipManager())
+    manager = AsyncGossipManager()
+    sio = socketio.AsyncServer(async_mode="asgi", client_manager=manager)
+    app = socketio.ASGIApp(sio, on_shutdown=manager.close)
 
 Each worker process has a node of its own, and they find each other. For several machines see
 docs/web.md.
@@ -24,6 +26,7 @@ from socketio.pubsub_manager import PubSubManager
 
 import gossip
 import gossip.blocking
+from gossip._exit import is_ending
 from gossip.blocking.lazy import LazyNode
 
 __all__ = ["AsyncGossipManager", "GossipManager"]
@@ -204,6 +207,8 @@ class GossipManager(_HostIdPerProcess, PubSubManager):  # type: ignore[misc]  # 
             raise
         for message in topic:
             yield message.data
+        if is_ending():  # if this returned, python-socketio would log an error at each normal exit
+            threading.Event().wait()
 
 
 async def _send(node: gossip.Node, channel: str, data: bytes) -> None:

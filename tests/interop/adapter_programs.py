@@ -55,6 +55,21 @@ def forks():
     manager.emit("said", "after")
 
 
+def serves():
+    """Ends normally while a threaded Socket.IO server listens."""
+    import socketio
+
+    from gossip import _exit
+    from gossip.contrib.socketio import GossipManager
+
+    manager = GossipManager(**SETTINGS)
+    socketio.Server(async_mode="threading", client_manager=manager)
+    # Runs after the node has left, and gives the listener the time to log.
+    _exit.at_the_end(lambda: manager.thread.join(0.5))
+    manager.start()
+    manager.initialize()
+
+
 def echoes():
     """Sends the name of its channel to the group `replies`, and then each message that it gets."""
     import asyncio

@@ -53,6 +53,12 @@ async def test_nodes_and_adapters_work_under_gevent_and_leave_at_the_exit():
             assert isinstance(await ends.get(timeout=SECONDS_MAX), gossip.MemberLeft)
 
 
+@pytest.mark.cell(processes=1)
+async def test_a_threaded_socketio_server_logs_nothing_at_a_normal_exit():
+    async with gossip.Node("web", topics=True, **SETTINGS) as web:
+        assert await run("serves", web) == ("", "")
+
+
 @pytest.mark.cell(processes=2)
 async def test_a_forked_child_emits_under_an_id_of_its_own_and_the_parent_leaves_at_its_exit():
     async with gossip.Node("web", topics=True, **SETTINGS) as web, web.topic("socketio") as topic:

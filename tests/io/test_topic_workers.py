@@ -27,10 +27,10 @@ PATIENCE = 120.0
 
 
 @contextmanager
-def served(module, folder):
-    """Gives the URL of three workers. uvicorn replaces one that is killed."""
+def served(module, folder, workers=3):
+    """Gives the URL of the workers. uvicorn replaces one that is killed."""
     name = module.removeprefix("examples.")
-    command = ("-m", "uvicorn", "--port", "0", "--workers", "3", "--no-access-log")
+    command = ("-m", "uvicorn", "--port", "0", "--workers", str(workers), "--no-access-log")
     environment = os.environ | {
         "GOSSIP_BIND": f"{own_loopback()} or free",
         "POOL_FOLDER": str(folder),
@@ -43,7 +43,7 @@ def served(module, folder):
         urls = (re.search(r"running on (http://[\d.:]+)", line) for line in server.stdout)
         url = next(filter(None, urls))[1]
         started = (line for line in server.stdout if "startup complete" in line)
-        assert len(list(islice(started, 3))) == 3
+        assert len(list(islice(started, workers))) == workers
         echo = threading.Thread(target=lambda: sys.stdout.writelines(server.stdout))
         echo.start()
         try:
@@ -171,3 +171,25 @@ def test_a_change_drops_the_entry_in_the_cache_of_each_worker(tmp_path):
 
     with served("examples.topic_cache", tmp_path) as url:
         asyncio.run(use(url))
+
+
+@pytest.mark.parametrize(
+    ("module", "kind"),
+    [("examples.channels_chat", WebSocketClient), ("examples.socketio_chat", SocketIoClient)],
+)
+def test_a_worker_that_uvicorn_stops_leaves_the_pool(module, kind, tmp_path):
+    async def stop(url):
+        async with (
+            asyncio.timeout(PATIENCE),
+            gossip.Node(bind=f"{own_loopback()} or free") as node,
+            aiohttp.ClientSession() as session,
+        ):
+            ends = node.events(gossip.MemberLeft, gossip.MemberFailed, snapshot=False)
+            client = kind()
+            worker = int((await client.enter(session, url)).removeprefix("worker "))
+            await client.close()
+            os.kill(worker, signal.SIGTERM)
+            assert isinstance(await ends.get(), gossip.MemberLeft)
+
+    with served(module, tmp_path, workers=2) as url:
+        asyncio.run(stop(url))

@@ -9,9 +9,11 @@ of a test sees what the test sees.
 from __future__ import annotations
 
 import gc
+import logging
 import os
 import signal
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -69,6 +71,15 @@ put_the_checkout_in_its_place()
 PACKAGE = tested_package()
 os.environ["PYTHONSAFEPATH"] = "1"
 os.environ["PYTHONPATH"] = str(PACKAGE.parent)
+
+
+@pytest.fixture(autouse=True)
+def _loggers_as_they_were() -> Iterator[None]:
+    """Programs and agents that run in a test change what is logged."""
+    levels = {each: each.level for each in (logging.getLogger(), logging.getLogger("gossip"))}
+    yield
+    for logger, level in levels.items():
+        logger.setLevel(level)
 
 
 def pytest_collection_finish() -> None:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import pytest
 import uvloop
@@ -35,15 +34,6 @@ RUNS_OF = {
     "test_guide": 1,
     "test_neighbour": 1,
 }
-
-
-@pytest.fixture(autouse=True)
-def _loggers_as_they_were() -> Iterator[None]:
-    """Programs and agents that run in a test change what is logged."""
-    levels = {each: each.level for each in (logging.getLogger(), logging.getLogger("gossip"))}
-    yield
-    for logger, level in levels.items():
-        logger.setLevel(level)
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

@@ -14,6 +14,7 @@ import pytest
 
 import gossip
 from gossip._io import bounds
+from gossip._io.drivers import machine
 from gossip._io.holder import holder_of, started_again
 
 from .nodes import SECONDS_MAX, own_loopback
@@ -166,9 +167,14 @@ async def test_a_name_that_was_chosen_twice_is_named() -> None:
         assert [str(each.status) for each in first.members()] == ["alive"]
 
 
-async def test_a_node_on_loopback_does_not_join_a_pool_of_other_machines() -> None:
-    async with worker(advertise="192.0.2.7"):
-        assert "web7 (192.0.2.7:7946, alive): bind an address" in await refusal()
+async def test_a_node_on_loopback_does_not_join_a_pool_of_other_machines(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    far = own_loopback(1)  # stands for another machine
+    monkeypatch.setattr("gossip._io.drivers.neighbour.is_loopback", lambda host: host != far)
+    async with worker() as first, worker("web8", bind=f"{far}:7946", seeds=[HERE]):
+        await first.wait_for(2, timeout=SECONDS_MAX)
+        assert f"web8 ({far}:7946, alive): bind an address" in await refusal()
 
 
 def test_a_program_that_a_reloader_started_twice_is_told_so(
@@ -190,10 +196,13 @@ async def test_a_node_for_all_addresses_does_not_find_one_on_loopback_but_names_
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(bounds, "NEIGHBOUR_START_SECONDS", 0)
+    public = own_loopback(1)  # stands for the machine's network card
+    monkeypatch.setattr(machine, "own_addresses", lambda: [("lo", HERE), ("eth0", public)])
+    monkeypatch.setattr(machine, "is_reachable", lambda host: host == public)
     async with worker(bind=f"{HERE}:0") as first:
         port = first.address.port
         told = await refusal(bind=f"0.0.0.0:{port} or free", plaintext=True)
-        assert "it is taken, and nothing listens at " in told
+        assert f"it is taken, and nothing listens at {public}:{port};" in told
 
 
 @pytest.mark.parametrize(

@@ -123,9 +123,11 @@ def test_a_seed_in_a_container_of_this_machine_hides_no_better_address(machine: 
 
 
 async def test_a_lone_node_is_at_the_address_through_which_it_first_speaks(
-    machine: Machine,
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    machine.interfaces += [("eth0", "192.168.1.5"), ("wg0", "10.8.0.2")]
+    reachable = addresses.is_reachable  # b sends to this address, so it must be on loopback
+    monkeypatch.setattr(addresses, "is_reachable", lambda ip: ip == "127.8.0.2" or reachable(ip))
+    machine.interfaces += [("eth0", "192.168.1.5"), ("wg0", "127.8.0.2")]
     machine.bridge("docker0", "172.17.0.1")
     async with node("a", bind="0.0.0.0:0", plaintext=True) as a:
         assert a.address.host == "192.168.1.5"
@@ -134,13 +136,13 @@ async def test_a_lone_node_is_at_the_address_through_which_it_first_speaks(
         for useless in "127.0.0.1", "172.17.0.1", "fe80::1", "fd00::7":
             through(useless)
             assert a.address.host == "192.168.1.5"
-        through("10.8.0.2")
-        assert a.address.host == a.local_member.address.host == "10.8.0.2"
+        through("127.8.0.2")
+        assert a.address.host == a.local_member.address.host == "127.8.0.2"
         async with node("b", bind="127.0.0.1:0") as b:
             await b.join(f"127.0.0.1:{a.address.port}")
             assert {each.address for each in b.members()} == {a.address, b.address}
             through("192.168.1.5")  # others know the address by now
-            assert a.address.host == "10.8.0.2"
+            assert a.address.host == "127.8.0.2"
 
 
 class Warnings(logging.Handler):

@@ -22,7 +22,10 @@ def at_the_end(handler: Callable[[], None]) -> None:
 
 def is_crashing() -> bool:
     """Whether an uncaught exception ends the process. An interactive session outlives those."""
-    return _celery_failed or (hasattr(sys, "last_value") and not hasattr(sys, "ps1"))
+    trace = getattr(sys, "last_traceback", None)
+    # Tk, pytest and consoles also store errors there, but those stop short of the outermost frame.
+    uncaught = trace is not None and trace.tb_frame.f_back is None
+    return _celery_failed or (uncaught and not hasattr(sys, "ps1"))
 
 
 def watch_celery() -> None:
@@ -33,9 +36,8 @@ def watch_celery() -> None:
 
 def _on_celery_shutdown(exitcode: int | None = None, **_: object) -> None:
     global _celery_failed
-    _celery_failed = (
-        exitcode == 1
-    )  # other codes stand for signals, and for a child that is replaced
+    # Other codes stand for signals, and for a child that is replaced.
+    _celery_failed = exitcode == 1
     _run()
 
 

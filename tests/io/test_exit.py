@@ -46,6 +46,14 @@ assert node.local_member.status == "alive"
 os._exit(0)
 """
 
+SURVIVES_AN_ERROR = """
+import code
+node = start()
+console = code.InteractiveInterpreter()
+console.write = len
+console.runsource("1 / 0")
+"""
+
 CELERY_CHILD = """
 import os
 from celery.signals import worker_process_shutdown
@@ -71,6 +79,7 @@ def end_of(program, code=0):
         pytest.param("node = start(); sys.exit(3)", 3, gossip.MemberLeft, id="exit"),
         pytest.param("start()", 0, gossip.MemberLeft, id="forgotten"),
         pytest.param("node = start(); 1 / 0", 1, gossip.MemberFailed, id="exception"),
+        pytest.param(SURVIVES_AN_ERROR, 0, gossip.MemberLeft, id="caught-exception"),
         pytest.param(FORKS, 0, gossip.MemberFailed, id="only-a-child-exits"),
         pytest.param(ON_A_DAEMON_THREAD, 0, gossip.MemberLeft, id="daemon-thread"),
     ],

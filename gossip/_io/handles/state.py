@@ -267,8 +267,8 @@ class State(Followed, OwnRecords):
     def ready(self) -> bool:
         """Whether this node has got all records of its pool, or is the first node.
 
-        `start` waits up to three seconds for that. It is false while the node cannot reach its
-        seeds. Until it is true, a missing key may well exist in the pool.
+        `start` waits up to three seconds for that. It is false while the node reaches neither a
+        seed nor another node of its machine. Until it is true, a missing key may well exist.
         """
         return self._running.sync.ready
 

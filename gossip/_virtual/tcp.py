@@ -24,6 +24,8 @@ TRIES = 15  # net.ipv4.tcp_retries2: a quarter of an hour
 SYN_TRIES = 6  # net.ipv4.tcp_syn_retries: two minutes
 WINDOW = 256 << 10  # bytes that may be unread before the writer is told to wait
 
+EVERYWHERE = ("0.0.0.0", "::")
+
 END, RESET = "end", "reset"
 Segment = bytes | str
 
@@ -250,7 +252,7 @@ class Server(asyncio.AbstractServer):
         if not self._closed.is_set():
             self._closed.set()
             self.sockets = ()
-            del self._ports.servers[self.process.host, self.place.port]
+            del self._ports.servers[self.process.host, self.place]
 
     def get_loop(self) -> asyncio.AbstractEventLoop:
         return self._loop
@@ -276,31 +278,40 @@ class Ports:
 
     def __init__(self, network: Network) -> None:
         self._network = network
-        self.servers: dict[tuple[Host, int], Server] = {}
+        self.servers: dict[tuple[Host, Address], Server] = {}
         self._last = 0
+
+    def _server_at(self, host: Host, place: Address) -> Server | None:
+        """The server that gets the connections to this address."""
+        keys = ((host, Address(ip, place.port)) for ip in (place.host, *EVERYWHERE))
+        return next(filter(None, map(self.servers.get, keys)), None)
+
+    def _is_used(self, host: Host, port: int) -> bool:
+        """Whether a server has this port at any address of the host."""
+        return any(owner is host and place.port == port for owner, place in self.servers)
 
     def _free(self, host: Host) -> int:
         while True:
             self._last += 1
             port = 32768 + self._last % 28000
-            if (host, port) not in self.servers:
+            if not self._is_used(host, port):
                 return port
 
     def listen(self, address: str, port: int, accept: Callable[[Connection], None]) -> Server:
         host = HERE.get().host
         if self._network.host_at(address) is not host:
             raise failure(errno.EADDRNOTAVAIL)
-        if (host, port) in self.servers:
+        place = Address(address, port or self._free(host))
+        if self._server_at(host, place) or (address in EVERYWHERE and self._is_used(host, port)):
             raise failure(errno.EADDRINUSE)
-        server = Server(self, Address(address, port or self._free(host)), accept)
-        self.servers[host, server.place.port] = server
+        server = self.servers[host, place] = Server(self, place, accept)
         return server
 
     async def connect(self, to: Address) -> Connection:
         network, source = self._network, HERE.get().host
         target = await self._reach(source, network.host_at(to.host))
-        server, on_loopback = self.servers.get((target, to.port)), to.host.startswith("127.")
-        if server is None or server.place.host not in ("0.0.0.0", "::", to.host):
+        server, on_loopback = self._server_at(target, to), to.host.startswith("127.")
+        if server is None:
             raise failure(errno.ECONNREFUSED)
         own = Address(to.host if on_loopback else source.address, self._free(source))
         near, far = Connection(network, source, own, to), Connection(network, target, to, own)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+
+from gossip._io import bounds
 from gossip._io.drivers import machine
 from gossip._io.drivers.driver import Driver
 from gossip._virtual.host import HERE
@@ -49,5 +52,7 @@ class Machine(machine.Machine):
     async def ping(self, address: Address, driver: Driver) -> str:
         for other, its in self._listed.items():
             if other.address == address and not other.closed:
+                if its._process.thaws > driver.loop.time():
+                    await asyncio.sleep(bounds.LOCAL_PING_SECONDS)
                 return "silent" if its._process.thaws > driver.loop.time() else "answered"
         return "refused"

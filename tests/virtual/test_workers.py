@@ -63,6 +63,27 @@ async def test_a_stopped_worker_does_not_hold_up_a_start_and_is_joined_later(wor
     await world.until(lambda: seen_by(new) == ["new", "stopped"] and new.node.state.ready)
 
 
+@gossip.sim.test(seeds=1)
+async def test_many_stopped_workers_hold_up_a_start_no_longer_than_one(world):
+    found = {}
+    for host in [await world.run(worker, f"w{n}", found) for n in range(20)]:
+        world.stall(host, 30)
+    began = world.now
+    await world.run(worker, "new", found)
+    assert world.now - began < 0.3
+
+
+@gossip.sim.test(seeds=1)
+async def test_two_nodes_of_one_host_have_topics(world):
+    async with (
+        gossip.Node("a", bind="127.0.0.1:7001", topics=True) as a,
+        gossip.Node("b", bind="127.0.0.1:7002", topics=True, seeds=[str(a.address)]) as b,
+        b.topic("news") as news,
+    ):
+        a.topic("news").publish(b"next door")
+        assert (await news.get(timeout=1)).data == b"next door"
+
+
 # State.
 
 
@@ -207,3 +228,21 @@ async def test_a_last_broadcast_is_sent_as_often_as_any(world):
         await asyncio.sleep(0.001)
         world.network(loss=0)
     assert (await messages.get(timeout=1)).payload == b"last"
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_last_query_is_sent_although_nobody_waits_for_the_answers(world):
+    (host,) = await pool(world, 1)
+    queries = host.node.events(gossip.QueryReceived, snapshot=False)
+    async with gossip.Node("script", seeds=["web-0"], early_gossip=False) as node:
+        node.query("reload")
+    assert (await queries.get(timeout=1)).name == "reload"
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_query_that_is_over_does_not_delay_the_end(world):
+    await pool(world, 1)
+    async with gossip.Node("script", seeds=["web-0"]) as node:
+        await node.query("_serf_ping", ack=True).responses()
+        began = world.now
+    assert world.now - began < 0.1

@@ -58,13 +58,15 @@ class Leave:
 
     async def _has_sent_all(self) -> bool:
         """Whether nothing needs the time of a leave by gossip. A push/pull carries user events, but
-        neither broadcasts nor records."""
+        no broadcasts, queries or records."""
         if self._serf.state is not None:
             try:
                 await self._serf.state.spread(timeout=bounds.LEAVE_CALL_SECONDS)
             except TimeoutError:
                 return False
-        return not self._driver.core.stats()["user_broadcasts_queued"]
+        counts = self._driver.core.stats() | self._serf.stats()
+        sends_query = counts["queries_running"] and counts["queries_queued"]
+        return not (counts["user_broadcasts_queued"] or sends_query)
 
     async def _tell_all(self, but: Container[str] = ()) -> bool:
         """Returns whether all members that are up have answered. An answer can name further

@@ -80,18 +80,20 @@ class LocalJoin:
         return self.reached and self._is_member(address)
 
     async def _join(self, address: Address, neighbour: Neighbour | None) -> None:
-        async with self._slots:
-            if not self._is_needless(address):
-                await _first_of(
-                    self._call(address, neighbour), self._time_out(address, neighbour is not None)
-                )
+        """The time also runs while the call waits for a slot, or silent nodes would add up."""
+        await _first_of(
+            self._call(address, neighbour), self._time_out(address, neighbour is not None)
+        )
 
     async def _call(self, address: Address, neighbour: Neighbour | None) -> None:
-        if neighbour is None:
-            reached = bool((await self._joiner.attempt([str(address)], None)).reached)
-        else:
-            reached = await neighbour.meet(self._joiner, self._driver)
-        self.reached |= reached
+        async with self._slots:
+            if self._is_needless(address):
+                return
+            if neighbour is None:
+                reached = bool((await self._joiner.attempt([str(address)], None)).reached)
+            else:
+                reached = await neighbour.meet(self._joiner, self._driver)
+            self.reached |= reached
 
     async def _time_out(self, address: Address, has_the_port: bool) -> None:
         """Returns when the start should no longer wait for this node.

@@ -8,13 +8,11 @@ So the handlers here run when such an argument is released.
 from __future__ import annotations
 
 import atexit
-import os
 import sys
 from collections.abc import Callable
 
 _handlers: dict[Callable[[], None], None] = {}  # a set that keeps its order
 _celery_failed = False
-_ending_process = 0
 
 
 def at_the_end(handler: Callable[[], None]) -> None:
@@ -43,14 +41,7 @@ def _on_celery_shutdown(exitcode: int | None = None, **_: object) -> None:
     _run()
 
 
-def is_ending() -> bool:
-    """Whether the handlers of this process have begun to run."""
-    return _ending_process == os.getpid()
-
-
 def _run() -> None:
-    global _ending_process
-    _ending_process = os.getpid()
     for handler in reversed(list(_handlers)):
         handler()
 

@@ -26,7 +26,6 @@ from socketio.pubsub_manager import PubSubManager
 
 import gossip
 import gossip.blocking
-from gossip._exit import is_ending
 from gossip.blocking.lazy import LazyNode
 
 __all__ = ["AsyncGossipManager", "GossipManager"]
@@ -207,8 +206,8 @@ class GossipManager(_HostIdPerProcess, PubSubManager):  # type: ignore[misc]  # 
             raise
         for message in topic:
             yield message.data
-        if is_ending():  # if this returned, python-socketio would log an error at each normal exit
-            threading.Event().wait()
+        if not threading.main_thread().is_alive():
+            threading.Event().wait()  # the process exits; python-socketio logs a return as an error
 
 
 async def _send(node: gossip.Node, channel: str, data: bytes) -> None:

@@ -112,6 +112,11 @@ def test_what_only_nodes_send_is_explained() -> None:
     sent = {
         "f0" + b"hi".hex(): ("message", {"Payload": {"$hex": b"hi".hex()}}),
         vectors["a beacon"]: ("beacon", {"Root": 0xC0604C00E006003D, "News": False}),
+        "f20701cf0000019b76daa800cd03e801": (
+            "beacon",
+            {"Root": 7, "News": True, "Clock": 0x019B76DAA800, "Uptime": 1000, "Asks": True},
+        ),
+        "f20701cfffffffffffffffff0101": ("beacon", {"Root": 7, "News": True}),  # past any date
         vectors["a shared deletion"]: (
             "record",
             {"Owner": "", "Key": "config/limit", "Time": 0x019B76DAA8000001, "Run": 0x0A0B0C0D}

@@ -117,3 +117,69 @@ async def test_a_pool_whose_clocks_were_all_ahead_keeps_its_records_when_they_ar
     await all_have(world, hosts, {"k": b"1"})
     shared(hosts[3])["k"] = b"2"
     await all_have(world, hosts, {"k": b"2"})
+
+
+def refusing(hosts):
+    """The names of the hosts that refuse a write now."""
+    names = []
+    for host in hosts:
+        try:
+            shared(host).growth("k", b"")
+        except gossip.ClockError:
+            names.append(host.name)
+    return names
+
+
+@gossip.sim.test(seeds=1)
+async def test_in_an_even_split_every_node_of_the_younger_side_refuses(world):
+    clocks = {"right-0": 0, "wrong-0": AHEAD, "wrong-1": AHEAD, "right-1": 0}
+    hosts = [world.start(member, "right-0")]
+    await asyncio.sleep(3)
+    for name, clock in [*clocks.items()][1:]:
+        hosts.append(world.start(member, name))
+        hosts[-1].clock = clock
+        await asyncio.sleep(0.01)
+    await asyncio.sleep(10)
+    assert refusing(hosts) == ["wrong-0", "wrong-1"]
+
+
+@pytest.mark.parametrize("others", [1, 2])
+@gossip.sim.test(seeds=1)
+async def test_a_deploy_does_not_put_the_wrong_clock_in_the_right(world, others):
+    seeds = None, ["right-0", "wrong"]
+    right = [await started(world, f"right-{n}", 0, *seeds) for n in range(others)]
+    wrong = await started(world, "wrong", AHEAD)
+    for host in right:  # after that, the wrong node has run for longest
+        await world.stop(host)
+        await asyncio.sleep(3)
+        assert not refusing(each for each in right if each is not host)
+        await world.restart(host)
+        await asyncio.sleep(3)
+        assert refusing([*right, wrong]) == ["wrong"]
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_node_that_starts_after_its_machine_slept_for_days_is_never_refused(world):
+    hosts = [world.start(member, f"right-{n}") for n in range(12)]
+    await asyncio.sleep(20)
+    for host in hosts:
+        host.clock = AHEAD  # the wall clock has gone on, and the monotonic clock has not
+    await asyncio.sleep(2)
+    new = world.start(member, "new")
+    new.clock = AHEAD
+    for _ in range(100):
+        await asyncio.sleep(0.05)
+        assert not refusing([new])
+    shared(new)["k"] = b"1"
+    await all_have(world, hosts, {"k": b"1"})
+
+
+@gossip.sim.test(seeds=1)
+async def test_writes_beside_an_unset_clock_cause_no_flood_of_beacons(world):
+    right = await started(world, "right-0")
+    await started(world, "wrong", UNSET)
+    before = right.node.stats().serf["record_beacons"]
+    for number in range(3000):
+        shared(right)["k"] = b"%d" % number
+        await asyncio.sleep(0.001)
+    assert right.node.stats().serf["record_beacons"] - before < 50

@@ -16,11 +16,14 @@ cdef dict record_dict(slice_t message):
 
 cdef dict beacon_dict(slice_t message):
     cdef cursor_t c = cursor_of(slice_from(message, 1))
-    cdef uint64_t root = 0
-    cdef uint8_t urgent = 0
+    cdef uint64_t root = 0, clock_ms = 0, uptime_ms = 0
+    cdef uint8_t urgent = 0, asks = 0
     if not (msgpack_unsigned(&c, UINT64_MAX, &root) and msgpack_bool(&c, &urgent)):
         return None
-    return {"Root": root, "News": urgent != 0}
+    body = {"Root": root, "News": urgent != 0}
+    if take_clock(&c, &clock_ms, &uptime_ms, &asks):
+        body.update(Clock=clock_ms, Uptime=uptime_ms, Asks=asks != 0)
+    return body
 
 
 cdef dict broadcast_dict(slice_t message):

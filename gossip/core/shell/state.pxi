@@ -17,7 +17,7 @@ cdef tuple _WRITE_ERRORS = (
     f"{{!r}} takes {RECORDS_OWN_OLD} records of a node, with {RECORDS_OWN_BYTES_OLD} bytes: "
     "upgrade it first",
     "the clock of this node differs from those of its pool by more than a day, so the pool would "
-    "lose this write: correct the clock, as with `timedatectl set-ntp true`",
+    "lose this write: correct the clock that is wrong, as with `timedatectl set-ntp true`",
 )
 assert len(_WRITE_ERRORS) == WRITE_UNKNOWN
 
@@ -132,6 +132,7 @@ cdef class Records:
             behind and wall_ns - state_of(s).wall_ns > CLOCK_MOVED_NS)
         if moved:
             correct_clock(s, wall_ns)
+        state_of(s).clock_jumped = clocks_differ(wall_ns, state_of(s).wall_ns)
         self.swim._let_go()
         return bool(moved)
 

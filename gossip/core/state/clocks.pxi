@@ -46,19 +46,25 @@ cdef void report_clock(swim_t* s, slice_t name, int64_t ahead_ms) noexcept nogil
 
 # --- the clocks of the others -------------------------------------------------------------------
 
+cdef bint take_clock(cursor_t* c, uint64_t* clock_ms, uint64_t* uptime_ms,
+                     uint8_t* asks) noexcept nogil:
+    """Read the end of a beacon; False if the sender has left it out, as older releases do."""
+    return (msgpack_unsigned(c, CLOCK_MS_MAX, clock_ms)
+            and msgpack_unsigned(c, CLOCK_MS_MAX, uptime_ms) and msgpack_bool(c, asks))
+
+
 cdef bint hear_clock(swim_t* s, owner_t* peer, cursor_t* c) noexcept nogil:
-    """Read the end of a beacon, which older releases do not send. Returns whether it is answered.
-    """
+    """Note the clock in a member's beacon. Returns whether a beacon was sent in return."""
     cdef state_t* state = state_of(s)
     cdef uint64_t clock_ms = 0, uptime_ms = 0
     cdef uint8_t asks = 0
     cdef uint32_t i
-    if not (msgpack_unsigned(c, CLOCK_MS_MAX, &clock_ms)
-            and msgpack_unsigned(c, CLOCK_MS_MAX, &uptime_ms) and msgpack_bool(c, &asks)):
+    peer.has_clock = take_clock(c, &clock_ms, &uptime_ms, &asks)
+    if not peer.has_clock:
         return False
-    peer.has_clock = state.heard_clock = True
+    state.heard_clock = True
     peer.wall_ns = <int64_t>clock_ms * MILLISECOND_NS - s.now_ns
-    peer.is_older = <int64_t>uptime_ms * MILLISECOND_NS > s.now_ns - state.started_ns
+    peer.started_ns = s.now_ns - <int64_t>uptime_ms * MILLISECOND_NS if uptime_ms else INT64_MAX
     if clocks_differ(peer.wall_ns, state.wall_ns):
         report_clock(s, owner_name(peer), (peer.wall_ns - state.wall_ns) // MILLISECOND_NS)
         if not state.clock_disputed:         # either may be wrong: both need more opinions
@@ -72,31 +78,39 @@ cdef bint hear_clock(swim_t* s, owner_t* peer, cursor_t* c) noexcept nogil:
 
 cdef bint is_clock_wrong(swim_t* s) noexcept nogil:
     """Whether most of the clocks that this node knows differ from its own by more than a day. If
-    the whole pool is split evenly, the side with the longest-running node is right. A clock that
-    was never set loses against any other."""
+    the whole pool is split evenly, the side with the longest-running node is right. The uptime of
+    an outvoted node does not count, or a restart of the others would put that node in the right.
+    A clock that was never set loses against any other."""
     cdef state_t* state = state_of(s)
     cdef bint unset = is_unset(time_of(s, state, 0))
     cdef uint32_t i, agree = 1, differ = 0
-    cdef bint older_agrees = False, older_differs = False
+    cdef int64_t first_agreeing_ns = INT64_MAX if state.outvoted else state.started_ns
+    cdef int64_t first_differing_ns = INT64_MAX
+    cdef bint disputed = False, wrong
     cdef const owner_t* peer
     cdef uint64_t time
-    for i in range(state.peer_count if unset or state.clock_disputed else 0):
+    for i in range(state.peer_count if unset or state.clock_disputed or state.outvoted else 0):
         peer = state.peers[i]
         time = stamp_time(peer.wall_ns + s.now_ns) if peer.has_clock else peer.floor.time
         if unset and not is_unset(time) and time > time_of(s, state, -CLOCKS_APART_NS):
             return True                      # of an older release, the floor shows that
-        if not peer.has_clock or (is_unset(time) and not unset):
+        if not peer.has_clock:
             continue
-        if clocks_differ(peer.wall_ns, state.wall_ns):
-            differ += 1
-            older_differs |= peer.is_older
-        else:
+        if not clocks_differ(peer.wall_ns, state.wall_ns):
             agree += 1
-            older_agrees |= peer.is_older
-    state.clock_disputed = differ > 0
+            first_agreeing_ns = min(first_agreeing_ns, peer.started_ns)
+            continue
+        disputed = True
+        if unset or not is_unset(time):
+            differ += 1
+            first_differing_ns = min(first_differing_ns, peer.started_ns)
+    state.clock_disputed = disputed
+    wrong = differ > agree
     if differ == agree and differ + agree > state.peer_count:
-        return older_differs and not older_agrees
-    return differ > agree
+        wrong = first_differing_ns <= first_agreeing_ns
+    if wrong or agree > 1:
+        state.outvoted = wrong
+    return wrong
 
 
 # --- a corrected clock --------------------------------------------------------------------------
@@ -147,7 +161,7 @@ cdef void correct_clock(swim_t* s, int64_t wall_ns) noexcept nogil:
         record = record.next
     for i in range(state.peer_count):        # if the machine slept, these have stood still, too
         state.peers[i].has_clock = False
-    state.heard_clock = False
+    state.heard_clock = state.outvoted = False
     beacon_soon(s)
     tell_change(s)
     push_long(s)

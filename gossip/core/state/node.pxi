@@ -46,6 +46,8 @@ cdef struct state_t:
     int64_t started_ns
     bint heard_clock                # a member has told its clock
     bint clock_disputed             # that of a member may differ from this node's; see clocks.pxi
+    bint outvoted                   # this node's clock was found wrong, and not right since
+    bint clock_jumped               # the wall clock is days from `wall_ns`, and was not followed
     stamp_t last                    # the highest that this node wrote, or saw under its name
     stamp_t last_shared             # the highest of any shared record
     int64_t ahead_ns                # when a wrong clock was last reported

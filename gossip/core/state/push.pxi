@@ -54,14 +54,16 @@ cdef void push_soon(swim_t* s) noexcept nogil:
 cdef void send_beacon(swim_t* s, owner_t* peer, bint urgent, bint asks) noexcept nogil:
     """asks: for a beacon in return, which tells the clock of that member."""
     cdef state_t* state = state_of(s)
+    cdef int64_t uptime_ms = (s.now_ns - state.started_ns) // MILLISECOND_NS
     cdef uint8_t[32] bytes
     cdef writer_t writer = writer_of(bytes, 32)
     writer_u8(&writer, STATE_BEACON)
     msgpack_put_unsigned(&writer, state.records.root)
     writer_u8(&writer, urgent)
-    msgpack_put_unsigned(&writer, time_of(s, state, 0) >> 16)
-    msgpack_put_unsigned(&writer, (s.now_ns - state.started_ns) // MILLISECOND_NS)
-    writer_u8(&writer, asks)
+    if not state.clock_jumped:               # if the machine slept, it would outvote right clocks
+        msgpack_put_unsigned(&writer, time_of(s, state, 0) >> 16)
+        msgpack_put_unsigned(&writer, 0 if state.outvoted else max(uptime_ms, <int64_t>1))
+        writer_u8(&writer, asks)
     send_state(s, peer, writer_slice(&writer))
     state.stats[STATE_BEACONS] += 1
 

@@ -49,9 +49,9 @@ cdef struct owner_t:
     uint32_t refs                   # records that point here, removed ones included
     size_t bytes
     int64_t since_ns                # when the first of these came while it was unknown
-    int64_t wall_ns                 # its wall clock when `now_ns` was 0, if it `has_clock`
-    uint8_t has_clock               # a beacon has told it
-    uint8_t is_older                # its process has run for longer than this one
+    int64_t wall_ns                 # its wall clock when `now_ns` was 0
+    int64_t started_ns              # when its process began; INT64_MAX if it was outvoted
+    uint8_t has_clock               # its last beacon had these two
     uint8_t standing
     uint8_t sync_rank               # of this member in the first exchange; see sync.pxi
     uint8_t name_len

@@ -36,7 +36,8 @@ def command(out: Output, folder: str, margin: int, yes: bool) -> None:
         "WARNING: what the lost machines acknowledged after that is lost. If another folder of\n"
         "this group is left, run this there, too, and use the one with the highest term. Only if\n"
         "the terms are equal, use the one with the highest number.\n"
-        f"Fencing tokens rise by {margin:,}. If more writes may be lost, give a larger --margin.",
+        f"Fencing tokens rise by {margin:,}. If more writes may be lost, give a larger --margin.\n"
+        f"A restore or a recovery after that last change counts as {FENCE_MARGIN:,} writes.",
         err=True,
     )
     if not yes:

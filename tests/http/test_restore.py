@@ -224,3 +224,35 @@ def test_the_margin_never_lowers_a_token_or_takes_it_past_31_bits():
     assert raised(4) == 10_000_004
     assert FENCE_MAX - 1000 < raised(FENCE_MAX - 1000) < FENCE_MAX - 100
     assert raised(2**40) == 2**40
+
+
+async def test_a_restore_is_marked_as_unfinished_before_it_deletes_keys_to_make_room(
+    small_pool, monkeypatch
+):
+    write = Writable._write
+
+    def delete_one(self, name, value):
+        if name == b"kv/old-1":
+            raise gossip.StateError("the node is closed")
+        return write(self, name, value)
+
+    async with server("a") as a:
+        await ask(a.address, "snapshot", snapshot(key("old-0", bytes(60_000))))
+        await ask(a.address, "kv/old-1", b"1")
+        monkeypatch.setattr(Writable, "_write", delete_one)
+        new = snapshot(key("new", bytes(60_000)), key("old-1", b""))
+        assert "interrupted" in (await ask(a.address, "snapshot", new)).text
+        assert "kv/old-0" not in records(a)
+        assert verify((await ask(a.address, "snapshot")).body).warnings
+
+
+async def test_a_save_holds_the_values_only_once_at_a_time():
+    async with server("a") as a:
+        for n in range(200):
+            a.services.node.state.shared[f"kv/k{n}"] = bytes(100_000)
+        tracemalloc.start()
+        try:
+            assert (await ask(a.address, "snapshot")).status == 200
+            assert tracemalloc.get_traced_memory()[1] < 35_000_000  # 27 MB as base64
+        finally:
+            tracemalloc.stop()

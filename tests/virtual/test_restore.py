@@ -1,10 +1,14 @@
-"""Intentions at every member while a restore replaces them, on a network that loses packets."""
+"""A restore in a pool that loses packets, or whose clocks differ."""
 
 import asyncio
 from types import SimpleNamespace
 
+import pytest
+
 import gossip
 import gossip.sim
+from gossip._io.drivers import checksums
+from gossip._serf.calls import QueryCall
 from gossip.catalog import Intentions
 from gossip.catalog.rulebooks import Records
 from gossip.servers.http.restore import Restore
@@ -23,6 +27,16 @@ async def member(name, allowed):
                 allowed.at.add(name)
 
 
+def pool_of(node):
+    return SimpleNamespace(
+        here=node.name,
+        group=None,
+        shared=node.state.shared,
+        services=SimpleNamespace(node=node),
+        calls=SimpleNamespace(book=Records(node)),
+    )
+
+
 @gossip.sim.test(seeds=5)
 async def test_lost_packets_make_no_member_allow_what_both_sets_of_rules_deny(world):
     allowed = SimpleNamespace(is_recording=False, at=set())
@@ -33,16 +47,29 @@ async def test_lost_packets_make_no_member_allow_what_both_sets_of_rules_deny(wo
     await asyncio.sleep(3)
     allowed.is_recording = True
     world.network(loss=0.3)
-    pool = SimpleNamespace(
-        here=node.name,
-        group=None,
-        shared=node.state.shared,
-        services=SimpleNamespace(node=node),
-        calls=SimpleNamespace(book=Records(node)),
-    )
-    restore = Restore(pool, snapshot(*(rule(source, "db", "deny") for source in SOURCES)))
+    restore = Restore(pool_of(node), snapshot(*(rule(source, "db", "deny") for source in SOURCES)))
     await restore.check()
     await restore.write()
     await world.until(lambda: not any(Intentions(h.node).get("*", "db") for h in hosts), within=60)
     await asyncio.sleep(1)
     assert not allowed.at
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_wrong_clock_is_refused_before_the_first_write(world):
+    idle = SimpleNamespace(is_recording=False)
+    hosts = [world.start(member, f"node-{number}", idle) for number in range(3)]
+    hosts[2].clock = 3 * 86400
+    await asyncio.sleep(3)
+    with pytest.raises(gossip.ClockError):
+        await Restore(pool_of(hosts[2].node), snapshot()).check()
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_member_computes_the_checksum_of_intentions_and_of_nothing_else(world):
+    idle = SimpleNamespace(is_recording=False)
+    hosts = [world.start(member, f"node-{number}", idle) for number in range(2)]
+    await asyncio.sleep(3)
+    for prefix in b"intention/", b"", b"kv/":  # the keys could hold its loop for a second
+        query = hosts[0].node._serf.ask(QueryCall(checksums.QUERY, prefix, nodes=["node-1"]))
+        assert bool(await query.responses()) == (prefix == b"intention/")

@@ -1,4 +1,4 @@
-"""Finds out whether other members have the same shared records under a prefix as this node.
+"""Finds out whether other members have the same intentions as this node.
 
 Records arrive in any order. A writer whose second change is safe only after its first one waits
 here between the two.
@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 
 QUERY = "_serf_gossip-checksum"
 
+PREFIX = b"intention/"
+"""The payload of the query. No other is answered: a sum of all keys would stall the event loop."""
+
 ROUND_SECONDS = 0.5
 """Between two queries to the members that have not confirmed yet."""
 
@@ -27,16 +30,16 @@ OLDER_MEMBERS_SECONDS = 5.0
 """The least wait if a member cannot be asked. It usually fetches a lost record within this time."""
 
 
-def checksum(shared: SharedRecords, prefix: str) -> bytes:
-    """The answer to the query, whose payload is the prefix."""
+def checksum(shared: SharedRecords) -> bytes:
+    """The answer to the query."""
     digest = sha256()
-    for record in shared.find(prefix):
+    for record in shared.find(PREFIX.decode()):
         for part in encode_name(record.key), record.value:
             digest.update(len(part).to_bytes(4, "big") + part)
     return digest.digest()
 
 
-async def wait_for_members(node: Node, prefix: str, seconds: float) -> list[str]:
+async def wait_for_members(node: Node, seconds: float) -> list[str]:
     """Waits until each living member with replicated state has confirmed this node's records.
 
     Returns the names of those that have not after `seconds`.
@@ -54,16 +57,16 @@ async def wait_for_members(node: Node, prefix: str, seconds: float) -> list[str]
         waits_for_older = len(asked) < len(names) and now < begin + OLDER_MEMBERS_SECONDS
         if not (asked or waits_for_older) or now >= begin + seconds:
             return asked
-        confirmed |= await _ask(node, prefix, asked)
+        confirmed |= await _ask(node, asked)
         if not confirmed.issuperset(names):
             await asyncio.sleep(now + ROUND_SECONDS - loop.time())
 
 
-async def _ask(node: Node, prefix: str, names: list[str]) -> set[str]:
+async def _ask(node: Node, names: list[str]) -> set[str]:
     """Returns those of the members that answer with this node's checksum."""
-    own = checksum(node.state.shared, prefix)
+    own = checksum(node.state.shared)
     queries = [
-        node._serf.ask(QueryCall(QUERY, encode_name(prefix), nodes=some))
+        node._serf.ask(QueryCall(QUERY, PREFIX, nodes=some))
         for some in in_batches(names, node.config.query_size_limit // 2)
     ]
     answers = [await query.responses() for query in queries]

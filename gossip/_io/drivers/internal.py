@@ -21,7 +21,6 @@ from gossip._serf.messages import KeyResponse, encode_key_response
 from gossip._serf.state import OwnRecords
 from gossip._serf.wire import WireError
 from gossip.keyring import Keyring
-from gossip.members import decode_name
 
 _log = logging.getLogger("gossip")
 
@@ -46,8 +45,8 @@ class InternalQueries:
         if name == testimony.QUERY and len(self._tasks) < bounds.CALLS_MAX:
             self._begin(self._testify(handle, payload))
             return
-        if name == checksums.QUERY and self._state is not None:
-            self._respond(handle, checksums.checksum(self._state.shared, decode_name(payload)))
+        if name == checksums.QUERY and payload == checksums.PREFIX and self._state is not None:
+            self._respond(handle, checksums.checksum(self._state.shared))
             return
         if name in answers.CHANGES and len(self._tasks) < bounds.KEY_CHANGES_WAITING:
             self._begin(self._change(handle, name, payload))

@@ -161,10 +161,12 @@ class Restore:
         await kv.restore(pages())
 
     async def _write_records(self) -> None:
-        shared = self._pool.shared
-        if self._added > shared.room:  # otherwise deletions wait until the new data is there
+        here = self._pool.here.encode(errors="replace")
+        if self._added > self._pool.shared.room:  # otherwise deletions wait for the new data
+            with suppress(gossip.NoRoomError):  # a full pool takes the mark after the deletions
+                self._put(UNFINISHED, here)
             await self._delete([*self._obsolete, *self._shrinking])
-        self._put(UNFINISHED, self._pool.here.encode(errors="replace"))
+        self._put(UNFINISHED, here)
         late = await self._write_rules()  # first: the packets of many keys would delay the rules
         checks_first = sorted(self._external, key=lambda key: f"/{SERVICE}" in key)
         async for key in _paced(checks_first):
@@ -193,7 +195,7 @@ class Restore:
         await self._write_step(stricter)
         # Even if the first step is empty: an interrupted restore may have just written it.
         node = self._pool.services.node
-        late = await wait_for_members(node, INTENTION, CONFIRM_SECONDS) if looser else []
+        late = await wait_for_members(node, CONFIRM_SECONDS) if looser else []
         if not late:
             await self._write_step(looser)
         return late

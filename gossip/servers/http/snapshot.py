@@ -6,10 +6,10 @@ import asyncio
 import json
 import logging
 from base64 import b64decode, b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
 import gossip
 from gossip._text import printable
@@ -27,9 +27,12 @@ from gossip.servers.http.restore import UNFINISHED, Restore
 AT_ONCE = 32
 """Keys that are written at the same time."""
 
+PART_BYTES = 1 << 18
+
 NAMES_MAX = 100
 """Members whose names a snapshot has, so that a restore recognises the pool."""
 
+T = TypeVar("T")
 _Fields: TypeAlias = Mapping[str, Any]
 
 _log = logging.getLogger("gossip")
@@ -59,8 +62,22 @@ async def _save(pool: Pool, request: Request) -> Reply:
     for warning in warnings:
         _log.warning("a snapshot may be incomplete: %s", warning)
     meta = Meta(_origin(pool), warnings)
-    data = await asyncio.to_thread(pack, chain(map(_row, keys), rows), index, meta)
-    return Reply(200, data, index=index)
+    all_rows = chain(map(_row, _drain(keys)), _drain(rows))
+    data = await asyncio.to_thread(pack, all_rows, index, meta)
+    return Reply(200, _parts(data), index=index, headers={"Content-Length": str(len(data))})
+
+
+async def _parts(data: bytes) -> AsyncIterator[bytes]:
+    """Sent in one piece, the snapshot would be copied into the buffers of the transport."""
+    for start in range(0, len(data), PART_BYTES):
+        yield data[start : start + PART_BYTES]
+
+
+def _drain(items: list[T]) -> Iterator[T]:
+    """Empties the list in its order, so that each value is freed as soon as it is encoded."""
+    items.reverse()
+    while items:
+        yield items.pop()
 
 
 def _reasons_for_gaps(pool: Pool) -> Iterator[str]:

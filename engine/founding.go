@@ -96,7 +96,8 @@ func (f *founding) join(group string) error {
 		return nil
 	case f.who.Group != "":
 		return faultf("other-group", "%s is in group %s, not in %s: two groups were founded, "+
-			"empty the folders of the servers of one of them", f.name, f.who.Group, group)
+			"empty the folders of the servers of one of them (after a recovery: of the old group)",
+			f.name, f.who.Group, group)
 	case f.who.Word != "" && f.who.Word != group && f.who.Word != f.who.ID:
 		return faultf("promised", "%s gave its word to another founder, %s", f.name, f.who.Word)
 	}

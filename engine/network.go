@@ -182,7 +182,7 @@ func (n *network) admit(theirs greeting) error {
 	}
 	if own != "" && theirs.Group != "" && own != theirs.Group {
 		return faultf("other-group", "%s is in group %s and %s in %s: two groups were founded, "+
-			"empty the folders of the servers of one of them",
+			"empty the folders of the servers of one of them (after a recovery: of the old group)",
 			theirs.Name, theirs.Group, n.founding.name, own)
 	}
 	return nil

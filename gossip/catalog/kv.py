@@ -17,7 +17,9 @@ GROUP_TAG = "raft-keys"
 
 VALUE_BYTES_MAX = 524288
 GROUP_KEY_BYTES_MAX = 1024
-"""Bytes of a key in a group. Without a group, the limit for the keys of records applies."""
+"""Bytes of a key in a group."""
+_SHARED_KEY_BYTES_MAX = 512 - len(KEY)
+"""Bytes of a key without a group: what the key of a record leaves after its prefix."""
 
 _FLAGS = struct.Struct(">Q")
 
@@ -39,6 +41,8 @@ def check_entry(key: str, size: int, *, in_group: bool = False) -> None:
     """Raises ArgumentError if a key, with a value of `size` bytes, cannot be stored."""
     if size > VALUE_BYTES_MAX:
         raise gossip.ArgumentError(f"the value has {size} bytes, and at most {VALUE_BYTES_MAX} fit")
+    if not in_group and len(key.encode(errors="replace")) > _SHARED_KEY_BYTES_MAX:
+        raise gossip.ArgumentError(f"a key has at most {_SHARED_KEY_BYTES_MAX} bytes")
     try:
         if in_group and len(key.encode()) > GROUP_KEY_BYTES_MAX:
             raise gossip.ArgumentError(f"a key has at most {GROUP_KEY_BYTES_MAX} bytes")

@@ -12,7 +12,7 @@ import click
 from gossip._text import counted, decode_text, printable
 from gossip.cli import options
 from gossip.cli.asking import ask
-from gossip.cli.output import Output, output
+from gossip.cli.output import Output, at_terminal, output
 from gossip.errors import ArgumentError, RequestError
 from gossip.keys import encode_key, parse_key, parse_keys
 from gossip.rpc import Client
@@ -67,14 +67,16 @@ def command(
     if key is None:
         raise click.UsageError(f"gossip keys {action} needs a key: a file, - or a fingerprint")
 
+    # The question is asked outside the event loop, whose handler of SIGINT would swallow Ctrl-C.
+    failed = sorted(each.name for each in ask(rpc, lambda client: client.members(status="failed")))
+    if failed:
+        warn_of(failed, action)
+        if action == "rotate" and not yes and at_terminal():
+            click.confirm("Rotate without these members?", abort=True, err=True)
+
     async def work(client: Client) -> None:
         known = (await client.list_keys()).keys
         wanted = await found(key, known)
-        failed = sorted(member.name for member in await client.members(status="failed"))
-        if failed:
-            warn_of(failed, action)
-            if action == "rotate" and not yes and sys.stdin.isatty():
-                click.confirm("Rotate without these members?", abort=True, err=True)
         steps = [(action, wanted)]
         if action == "rotate":
             old = [("remove", each) for each in known if each != wanted]

@@ -92,7 +92,11 @@ def import_(rpc: options.Rpc, out: Output, file: str, prefix: str) -> None:
     """
     from gossip.cli.kv_import import import_keys  # the other subcommands need no catalogue
 
-    out.line(f"{counted(import_keys(rpc, _read(file), prefix), 'key')} written")
+    written = import_keys(rpc, _read(file), prefix)
+    if out.as_json:
+        out.json({"keys": written})
+    else:
+        out.line(f"{counted(written, 'key')} written")
 
 
 def _read(file: str) -> bytes:

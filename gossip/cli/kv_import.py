@@ -11,11 +11,12 @@ import click
 
 from gossip import ArgumentError, GossipError, RequestError
 from gossip._text import decode_text
-from gossip.catalog.kv import GROUP_KEY_BYTES_MAX, check_entry
+from gossip.catalog.kv import check_entry
 from gossip.cli.asking import ask
 from gossip.cli.options import Rpc
 from gossip.rpc import Client, NoAgentError
 
+_GZIP = b"\x1f\x8b"
 _SURROGATE = re.compile("[\ud800-\udfff]")
 
 
@@ -83,11 +84,15 @@ def _read_entries(data: bytes, prefix: str = "") -> list[_Entry]:
     """All rows, with their keys in the folder `prefix`. Of two rows with one key the later one
     counts. Raises ArgumentError, which names the first bad row.
     """
+    if data.startswith(_GZIP):
+        raise ArgumentError("the file is compressed: for a snapshot, use `gossip snapshot restore`")
     try:
         text = decode_text(data)
     except UnicodeDecodeError:
         text = data.decode("utf-8-sig", "replace")  # as Consul does
         click.echo("WARNING: the file is not UTF-8: keys get U+FFFD for unreadable bytes", err=True)
+    if not text.strip():
+        raise ArgumentError("this is not JSON: the input is empty")
     try:
         rows = json.loads(text, object_pairs_hook=_fields)
     except RecursionError:
@@ -118,15 +123,13 @@ def _entry(number: int, row: dict[str, Any], folder: str) -> _Entry:
     if type(key) not in (str, int) or key == "":
         raise ArgumentError("it needs a key, which is a string that is not empty")
     key = _SURROGATE.sub("\ufffd", f"{folder}{key}")
-    if len(key.encode()) > GROUP_KEY_BYTES_MAX:
-        raise ArgumentError("the key is too long")
     if row.get("namespace", "") not in ("", "default"):
         raise ArgumentError("a pool has no namespaces")
     try:
         value = b64decode(re.sub("[\r\n]", "", row.get("value", "")), validate=True)
     except (ValueError, TypeError):
         raise ArgumentError("the value is not base64") from None
-    check_entry(key, len(value))
+    check_entry(key, len(value), in_group=True)  # the wider limits; the agent checks its own
     flags = re.fullmatch(r"([0-9]{1,20})(\.0)?", str(row.get("flags", 0)))
     if flags is None or int(flags[1]) >= 1 << 64:
         raise ArgumentError("flags must be a 64-bit number")

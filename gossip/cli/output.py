@@ -122,6 +122,11 @@ def _cells(text: str) -> int:
     return cell_len(text)
 
 
+def at_terminal() -> bool:
+    """Whether somebody sees a question, and can answer it. A script must not wait for one."""
+    return sys.stdin.isatty() and sys.stderr.isatty()
+
+
 def output(command: F) -> F:
     """The option `--format`; the command gets `out`, an `Output`."""
 

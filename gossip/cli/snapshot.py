@@ -7,7 +7,6 @@ import http.client
 import json
 import os
 import ssl
-import sys
 import urllib.error
 import urllib.request
 from collections import Counter
@@ -19,7 +18,7 @@ import click
 from click.core import ParameterSource
 
 from gossip._text import counted, printable
-from gossip.cli.output import NoAgent, Output, output
+from gossip.cli.output import NoAgent, Output, at_terminal, output
 from gossip.desk.archive import SnapshotError, read_rows, verify
 from gossip.errors import RequestError
 from gossip.rpc import read_auth_key
@@ -28,6 +27,7 @@ SECONDS = 330.0
 """For an answer; a group may take five minutes for a large snapshot."""
 
 _INTERRUPTED = "the restore was interrupted and may be partly done: repeat it"
+_QUESTION = "Replace the data of this pool with it?"
 
 
 class Answer(NamedTuple):
@@ -49,15 +49,18 @@ class Place(NamedTuple):
     def ask(self, method: str, query: str = "", body: bytes | None = None) -> Answer:
         """Raises NoAgent and RequestError."""
         address = self.http_addr if "://" in self.http_addr else f"http://{self.http_addr}"
-        request = urllib.request.Request(f"{address}/v1/snapshot{query}", body, method=method)
+        url = f"{address.rstrip('/')}/v1/snapshot{query}"
+        request = urllib.request.Request(url, body, method=method)
         token = os.environ.get("GOSSIP_HTTP_TOKEN", "")
         if self.http_token_file is not None:
             token = read_auth_key(self.http_token_file, "http_token_file")
         if token:
             request.add_header("X-Consul-Token", token)
-        trusted = urllib.request.HTTPSHandler(
-            context=ssl.create_default_context(cafile=self.ca_file)
-        )
+        try:
+            context = ssl.create_default_context(cafile=self.ca_file)
+        except ssl.SSLError:
+            raise RequestError(f"--ca-file: {self.ca_file} has no certificate in PEM") from None
+        trusted = urllib.request.HTTPSHandler(context=context)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), trusted)
         try:
             with opener.open(request, timeout=SECONDS) as answer:
@@ -66,11 +69,15 @@ class Place(NamedTuple):
         except urllib.error.HTTPError as error:
             text = error.read().decode(errors="replace").strip()
             if error.code == 409:
-                raise Doubtful(text) from None
+                raise Doubtful(text.removesuffix("; nothing was restored")) from None
+            if method == "GET" and text.startswith("No cluster leader"):
+                text += "; --stale saves the copy that this agent has"
             raise RequestError(f"the agent at {address} answers: {text}") from None
         except urllib.error.URLError as error:  # the request was not sent, or not all of it
             text = f"no agent serves HTTP at {address}: {error.reason}; see --http-addr"
             raise NoAgent(text) from None
+        except http.client.InvalidURL as error:
+            raise click.UsageError(f"--http-addr: {error}") from None
         except (OSError, http.client.HTTPException) as error:
             result = _INTERRUPTED if method == "PUT" else "nothing was saved"
             raise NoAgent(f"no answer from the agent at {address}: {error}; {result}") from None
@@ -129,7 +136,10 @@ def save(place: Place, out: Output, file: str, stale: bool) -> None:
 
     If the snapshot is empty or may be incomplete, a better one in FILE is kept as FILE.old.
     """
-    data, path = place.ask("GET", "?stale" if stale else "").body, Path(file)
+    path = Path(file)
+    if (path.exists() and not path.is_file()) or path.parent == Path("/dev"):
+        raise click.UsageError(f"{file} is not a regular file, and would be replaced by one")
+    data = place.ask("GET", "?stale" if stale else "").body
     counts, doubts = _inspect(data)
     for doubt in doubts:
         _warn(doubt)
@@ -187,7 +197,7 @@ def _write(path: Path, data: bytes) -> None:
     is_flag=True,
     help="Instead of reading a file, import the keys that the agents had before --raft.",
 )
-@click.option("--yes", is_flag=True, help="Do not ask, even about a snapshot of another pool.")
+@click.option("--yes", is_flag=True, help="Do not ask, even about an empty or foreign snapshot.")
 @_place_options
 @output
 def restore(place: Place, out: Output, file: str | None, from_pool: bool, yes: bool) -> None:
@@ -200,7 +210,7 @@ def restore(place: Place, out: Output, file: str | None, from_pool: bool, yes: b
     if file is None:
         answer = place.ask("PUT", "?from=pool", b"")
     else:
-        answer = _send(place, Path(file).read_bytes(), may_ask=not yes and _at_terminal())
+        answer = _send(place, Path(file).read_bytes(), may_ask=not yes and at_terminal())
     for warning in answer.warnings:
         _warn(warning)
     counts: dict[str, Any] = json.loads(answer.body)
@@ -214,12 +224,25 @@ def restore(place: Place, out: Output, file: str | None, from_pool: bool, yes: b
 
 
 def _send(place: Place, data: bytes, *, may_ask: bool) -> Answer:
+    if _is_empty(data):
+        _warn("the snapshot is empty: restoring it deletes all keys and intentions")
+        if may_ask:
+            click.confirm(_QUESTION, abort=True, err=True)
+        return _put(place, "", data)
     try:
         return _put(place, "?strict" if may_ask else "", data)
     except Doubtful as doubt:
         _warn(str(doubt))
-    click.confirm("Replace the data of this pool with it?", abort=True, err=True)
+    click.confirm(_QUESTION, abort=True, err=True)
     return _put(place, "", data)._replace(warnings=[])
+
+
+def _is_empty(data: bytes) -> bool:
+    try:
+        verify(data)
+        return next(read_rows(data), None) is None
+    except SnapshotError:  # the agent names the damage
+        return False
 
 
 def _put(place: Place, query: str, data: bytes) -> Answer:
@@ -228,10 +251,6 @@ def _put(place: Place, query: str, data: bytes) -> Answer:
     except KeyboardInterrupt:
         _warn("if the agent has received the whole snapshot, it continues the restore")
         raise
-
-
-def _at_terminal() -> bool:
-    return sys.stdin.isatty() and sys.stderr.isatty()
 
 
 def _warn(text: str) -> None:

@@ -52,6 +52,8 @@ def look(folder: str | PurePath, *, recover: bool = False, margin: int = FENCE_M
             "this Raft engine is too old to raise fencing tokens: update gossip-raft, or give "
             "--margin 0 if nothing checks them; nothing was changed"
         )
+    if "used by another engine" in done.stderr:
+        raise EngineError(f"folder {folder} is in use: stop its agent first; nothing was changed")
     if done.returncode:
         raise EngineError(done.stderr.strip() or f"the engine ended with {done.returncode}")
     if recover and os.geteuid() == 0:

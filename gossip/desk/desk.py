@@ -53,9 +53,10 @@ class Desk:
         believed."""
         if not self.ready():
             raise gossip.StateError(
-                "not joined yet: no member of the pool has answered. If no other agent is left, "
-                "wait until this one continues alone (at most 5 minutes after its start), and "
-                "then restore a snapshot into it"
+                "not joined yet: no member of the pool has answered. If the log reports another "
+                "key or label, correct that. If no other agent is left, wait until this one "
+                "continues alone (at most 5 minutes after its start); then you can save or "
+                "restore a snapshot"
             )
 
     @property

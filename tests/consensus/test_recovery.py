@@ -45,3 +45,12 @@ def test_the_command_shows_the_term_first_and_changes_nothing_if_it_is_declined(
     assert "term 1, number 7" in declined.stderr
     assert "use the one with the highest term" in declined.stderr
     assert (declined.exit_code, [*tmp_path.iterdir()]) == (1, [engine])
+
+
+def test_a_folder_in_use_is_answered_with_the_advice_to_stop_its_agent(tmp_path, monkeypatch):
+    engine = tmp_path / "engine"
+    engine.write_text('#!/bin/sh\necho "folder $2 is used by another engine" >&2; exit 1\n')
+    engine.chmod(0o755)
+    monkeypatch.setattr(recovery, "find", lambda: str(engine))
+    refused = CliRunner().invoke(main, ["recover", str(tmp_path), "--yes"])
+    assert (refused.exit_code, "stop its agent first" in refused.stderr) == (1, True)

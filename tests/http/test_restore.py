@@ -35,7 +35,7 @@ def records(served):
 @pytest.mark.parametrize(
     ("row", "status", "words"),
     [
-        (key("k" * 510), 413, "at most 512 bytes"),
+        (key("k" * 510), 413, "at most 509 bytes"),
         (key("large", bytes(524_289)), 413, "'large'"),
         (record("intention/" + "s" * 600, b""), 413, "at most 512 bytes"),
         (record("external/x/node", bytes(600_000)), 413, "'external/x/node'"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 
 import pytest
 
@@ -95,7 +96,7 @@ async def test_a_snapshot_of_another_pool_needs_a_yes_only_at_a_terminal(
             (True, (), "y\n", ["new"]),
             (True, ("--yes",), "", ["new"]),
         ]:
-            monkeypatch.setattr("gossip.cli.snapshot._at_terminal", lambda at=is_terminal: at)
+            monkeypatch.setattr("gossip.cli.snapshot.at_terminal", lambda at=is_terminal: at)
             await ask(other.address, "kv/mine", b"1")
             done = await run(other, "restore", file, *more, input=typed)
             assert (done.exit_code, done.stderr.count(words)) == (typed == "n\n", 1), done.stderr
@@ -104,12 +105,39 @@ async def test_a_snapshot_of_another_pool_needs_a_yes_only_at_a_terminal(
         assert (own.exit_code, own.stderr) == (0, "")
 
 
+async def test_an_empty_snapshot_deletes_keys_only_after_a_warning(tmp_path, monkeypatch):
+    file = tmp_path / "snap"
+    file.write_bytes(snapshot())
+    async with server("a") as a:
+        for is_terminal, typed, status in (True, "n\n", 200), (True, "y\n", 404), (False, "", 404):
+            monkeypatch.setattr("gossip.cli.snapshot.at_terminal", lambda at=is_terminal: at)
+            await ask(a.address, "kv/mine", b"1")
+            done = await run(a, "restore", file, input=typed)
+            assert "WARNING: the snapshot is empty" in done.stderr
+            assert (await ask(a.address, "kv/mine")).status == status
+
+
+async def test_slips_in_the_arguments_are_named_and_replace_no_file(tmp_path):
+    file, pipe = tmp_path / "snap", tmp_path / "pipe"
+    os.mkfifo(pipe)
+    async with server("a") as a:
+        saved = await command("snapshot", "save", file, "--http-addr", f"http://{a.address}/")
+        assert saved.exit_code == 0
+        assert ((await run(a, "save", pipe)).exit_code, pipe.is_fifo()) == (2, True)
+        assert (
+            f"{file} has no certificate" in (await run(a, "save", file, "--ca-file", file)).stderr
+        )
+    wrong = await command("snapshot", "restore", file, "--http-addr", "127.0.0.1:http")
+    assert (wrong.exit_code, "interrupted" in wrong.stderr) == (2, False)
+
+
 @pytest.mark.parametrize(
     ("verb", "answer", "words"),
     [
         ("restore", b"", "the restore was interrupted"),
         ("save", b"HTTP/1.1 200 OK\r\nContent-Length: 99\r\n\r\nhalf", "nothing was saved"),
         ("save", b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n<html>", "not a snapshot"),
+        ("save", b"HTTP/1.0 500 Error\r\n\r\nNo cluster leader", "--stale"),
     ],
 )
 async def test_a_broken_answer_is_reported_and_leaves_the_file(tmp_path, verb, answer, words):

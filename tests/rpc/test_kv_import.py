@@ -10,7 +10,7 @@ from gossip._serf.state import SharedRecords
 from gossip.catalog.kv import decoded
 from gossip.desk.questions import ALL
 from tests.http.signing import agent
-from tests.http.snapshots import command
+from tests.http.snapshots import command, snapshot
 
 GOOD = {"key": "good", "value": "YQ=="}
 
@@ -68,6 +68,15 @@ async def test_a_file_is_read_as_editors_and_shells_save_it(tmp_path):
         assert "No such file" in (await run(tmp_path / "missing"))[0].stderr
 
 
+async def test_json_is_printed_on_request_and_a_wrong_kind_of_file_is_named():
+    async with importer() as run:
+        done, _ = await run(json.dumps([GOOD]), "--format", "json")
+        assert json.loads(done.stdout) == {"keys": 1}
+        for data, words in (snapshot(), "gossip snapshot restore"), (b"\r\n", "is empty"):
+            done, keys = await run("-", input=data)
+            assert (done.exit_code, words in done.stderr, keys) == (1, True, {})
+
+
 async def test_a_bad_row_is_named_and_nothing_is_written():
     large = b64encode(bytes(524_289)).decode()
     bad_rows = [
@@ -77,8 +86,8 @@ async def test_a_bad_row_is_named_and_nothing_is_written():
         ({"key": "bad", "flags": 2**64}, "(key 'bad'): flags must be"),
         ({"key": "bad", "flags": 1.5}, "(key 'bad'): flags must be"),
         ({"key": "bad", "namespace": "team"}, "(key 'bad'): a pool has no namespaces"),
-        ({"key": "k" * 510}, "at most 512 bytes"),  # only the agent knows this limit
-        ({"key": "k" * 2_000_000}, "the key is too long"),
+        ({"key": "k" * 510}, "at most 509 bytes"),  # only the agent knows this limit
+        ({"key": "k" * 2_000_000}, "at most 1024 bytes"),
         ({"value": "YQ=="}, "it needs a key"),
         (None, "is not a JSON object"),
     ]

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 import sys
 from contextlib import ExitStack
 
@@ -13,13 +14,14 @@ from tests.rpc import agents
 
 
 @pytest.mark.parametrize(
-    ("typed", "options", "rotates"),
-    [(None, [], True), (b"n\n", [], False), (b"n\n", ["--yes"], True)],
-    ids=["script", "declined", "yes"],
+    ("answer", "options", "rotates"),
+    [(None, [], True), (b"n\n", [], False), (signal.SIGINT, [], False), (b"", ["--yes"], True)],
+    ids=["script", "declined", "interrupted", "yes"],
 )
 async def test_failed_members_are_named_and_only_a_terminal_is_asked(
-    tmp_path, typed, options, rotates
+    tmp_path, answer, options, rotates
 ):
+    """A script that was started at a terminal, and captures the output, would show no question."""
     old, new, file = gossip.generate_key(), gossip.generate_key(), tmp_path / "new.key"
     file.write_text(gossip.encode_key(new))
     async with agents.agent(key=old, **SLOW_ENOUGH) as server:
@@ -29,20 +31,24 @@ async def test_failed_members_are_named_and_only_a_terminal_is_asked(
             await db.close()
         await next_of(events, gossip.MemberFailed)
         with ExitStack() as opened:
-            source = asyncio.subprocess.DEVNULL
-            if typed:
-                keyboard, source = os.openpty()
-                opened.callback(os.close, keyboard)
-                opened.callback(os.close, source)
-                os.write(keyboard, typed)
-            command = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-m", "gossip", "keys", "rotate", str(file), *options),
-                f"--rpc-addr={server.address}",
-                stdin=source,
-                stdout=asyncio.subprocess.DEVNULL,
-                stderr=asyncio.subprocess.PIPE,
-            )
-            _, said = await command.communicate()
+            keyboard, terminal = os.openpty()
+            opened.callback(os.close, keyboard)
+            with open(terminal, "rb") as source:
+                command = await asyncio.create_subprocess_exec(
+                    *(sys.executable, "-m", "gossip", "keys", "rotate", str(file), *options),
+                    f"--rpc-addr={server.address}",
+                    stdin=source,
+                    stdout=asyncio.subprocess.DEVNULL,
+                    stderr=asyncio.subprocess.PIPE if answer is None else source,
+                )
+            said = b""
+            while answer is not None and (b"[y/N]" if answer else b"locked out") not in said:
+                said += await asyncio.to_thread(os.read, keyboard, 1000)
+            if answer is signal.SIGINT:
+                command.send_signal(answer)
+            elif answer:
+                os.write(keyboard, answer)
+            said += (await command.communicate())[1] or b""
         assert b"1 failed member: db-1" in said
         assert (command.returncode == 0) == rotates
         assert server.node.keyring.keys == (new if rotates else old,)

@@ -108,6 +108,7 @@ stage_long_detection() {
 }
 
 stage_long_swarm() {
+    closing swarm python -P -m gossip.sim swarm --first 11001 --seeds 1000 --jobs 2
     closing swarm-long python -P -m gossip.sim swarm --first "$EPOCHSECONDS" --seeds 10000 --jobs 2
 }
 

@@ -45,7 +45,8 @@ class Identity:
             if server:
                 made.num_tickets = 0  # a resumed session would outlive its certificate
             elif _x25519_is_better():
-                made.set_ecdh_curve("X25519")
+                with suppress(ssl.SSLError):  # Debian 12's Python 3.11.2 knows no such curve
+                    made.set_ecdh_curve("X25519")
             if alpn:
                 made.set_alpn_protocols(alpn)
             made.load_verify_locations(cadata=self._roots)

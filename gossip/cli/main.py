@@ -9,6 +9,7 @@ from __future__ import annotations
 import difflib
 import importlib
 import io
+import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -106,7 +107,17 @@ def told_in_a_line() -> Iterator[None]:
     except BrokenPipeError:
         raise  # click ends without a word
     except (GossipError, OSError) as error:
+        _drop_unwritable_output()
         raise failure(error) from error
+
+
+def _drop_unwritable_output() -> None:
+    """Else Python tries to write the buffer again at exit, and prints a second error."""
+    try:
+        if sys.stdout is not None:
+            sys.stdout.flush()
+    except OSError:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 class WrongOptions(click.ClickException):

@@ -54,7 +54,9 @@ def test_without_textual_top_says_what_to_install(monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.parametrize("arguments", [["--help"], ["keygen"], ["decode", "--help"]])
-def test_output_that_cannot_be_written_is_one_line(arguments: list[str]) -> None:
+@pytest.mark.parametrize("unbuffered", ["", "1"])
+def test_output_that_cannot_be_written_is_one_line(arguments, unbuffered, monkeypatch) -> None:
+    monkeypatch.setenv("PYTHONUNBUFFERED", unbuffered)
     with open("/dev/full", "w") as full:
         command = [sys.executable, "-m", "gossip", *arguments]
         done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True)

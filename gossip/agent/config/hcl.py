@@ -9,8 +9,9 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+# Atomic groups, because `*+` and `++` after a group match wrongly in Python 3.11.2 (Debian 12).
 _TOKEN = re.compile(
-    r"""(?: [ \t\r\n] | \#[^\n]* | //[^\n]* | /\*.*?\*/ )*+
+    r"""(?> (?: [ \t\r\n] | \#[^\n]* | //[^\n]* | /\*.*?\*/ )* )
     (?: (?P<name> [^\W\d][\w.-]* )
     |   (?P<number> -?(?: 0[xX][\da-fA-F]+ | \d+(?P<part> (?:\.\d*)?(?:[eE][+-]?\d+)? ) ) ) (?!\w)
     |   <<(?P<dash>-?)(?P<mark>\w+)\n(?P<lines>(?:[^\n]*\n)*?)(?P<margin>[ \t]*)(?P=mark)(?=\n|\Z)
@@ -22,7 +23,7 @@ _TOKEN = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _IN_QUOTES = re.compile(
-    r"""(?P<plain> (?: [^"\\$\n] | \$(?!\{) )++ )
+    r"""(?P<plain> (?> (?: [^"\\$\n] | \$(?!\{) )+ ) )
     | (?P<escape> \\(?: [abfnrtv\\"] | [0-7]{3} | x[\da-fA-F]{2} | u[\da-fA-F]{4}
                       | U00(?:0[\da-fA-F]|10)[\da-fA-F]{4} ) )
     | (?P<template> \$\{ )

@@ -62,7 +62,7 @@ stage_long_interop() {
 stage_long_quiet() {
     build_peers
     GOSSIP_QUIET_SECONDS=300 GOSSIP_REQUIRE_PEERS=1 closing quiet \
-        pytest tests/interop -k quiet -o faulthandler_timeout=600
+        pytest tests/interop -k quiet
 }
 
 stage_long_faults() {
@@ -93,7 +93,7 @@ stage_long_manual() {
     sh tests/interop/peers/consul.sh
     sh tests/interop/peers/wheelhouse.sh
     GOSSIP_REQUIRE_PEERS=1 closing manual-slow \
-        pytest tests/interop/manual/slow.py -o faulthandler_timeout=3600
+        pytest tests/interop/manual/slow.py
 }
 
 stage_long_history() {
@@ -113,7 +113,7 @@ stage_long_swarm() {
 }
 
 stage_long_soak() {
-    GOSSIP_SOAK_SECONDS=300 closing soak pytest tests/io/test_soak.py -o faulthandler_timeout=600
+    GOSSIP_SOAK_SECONDS=300 closing soak pytest tests/io/test_soak.py
 }
 
 stage_long_pythons() {

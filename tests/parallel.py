@@ -4,13 +4,15 @@
 """
 
 import os
+from contextlib import suppress
+from importlib import import_module
 from itertools import groupby
 from pathlib import Path
 
 import pytest
 
 TESTS = Path(__file__).parent
-WORKERS_PER_CORE = 2  # many tests wait for sockets and child processes
+WORKERS_PER_CORE = 3  # many tests wait for sockets and child processes
 WORKERS_MAX = 8  # each worker collects all tests
 
 
@@ -30,6 +32,23 @@ def _is_parallel_folder(argument):
     """The tests with real peers run side by side in one event loop instead."""
     path = Path(argument).resolve()
     return path.is_dir() and TESTS in path.parents and not path.is_relative_to(TESTS / "interop")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection(session):
+    """Each worker imports its share of the files first, and so caches their bytecode for all.
+
+    Else, in a fresh checkout, every worker would rewrite the assertions of every file.
+    """
+    config = session.config
+    if not hasattr(config, "workerinput"):
+        return
+    number, count = int(config.workerinput["workerid"][2:]), config.workerinput["workercount"]
+    folders = [Path(each).resolve() for each in config.args if _is_parallel_folder(each)]
+    files = sorted(path for folder in folders for path in folder.glob("test_*.py"))
+    for path in files[number::count]:
+        with suppress(Exception, pytest.skip.Exception):  # the collection reports it
+            import_module(f"tests.{path.parent.name}.{path.stem}")
 
 
 def pytest_collection_modifyitems(config, items):

@@ -46,7 +46,7 @@ def test_when_half_of_a_pool_ends_there_is_no_storm(seed: int) -> None:
         pool.run(5 * SECOND)
         after = pool.engine.counts()
         sent.append([after[what] - before[what] for what in ("sent", "streams")])
-        pool.run(90 * SECOND)
+    pool.run(90 * SECOND)
     assert watched(pool) == {(3, 3)}
     (packets, calls), (packets_watching, calls_watching) = sent
     assert packets_watching < 1.1 * packets

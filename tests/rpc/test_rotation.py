@@ -4,13 +4,14 @@ import asyncio
 import os
 import signal
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import pytest
 
 import gossip
 from tests.io.nodes import SLOW_ENOUGH, next_of
 from tests.rpc import agents
+from tests.waiting import repeat
 
 
 @pytest.mark.parametrize(
@@ -45,7 +46,12 @@ async def test_failed_members_are_named_and_only_a_terminal_is_asked(
             while answer is not None and (b"[y/N]" if answer else b"locked out") not in said:
                 said += await asyncio.to_thread(os.read, keyboard, 1000)
             if answer is signal.SIGINT:
-                command.send_signal(answer)
+                # Python misses a signal that comes between the question and the read.
+                async def interrupt():
+                    with suppress(ProcessLookupError):
+                        os.kill(command.pid, answer)
+
+                await repeat(interrupt, until=asyncio.create_task(command.wait()), every=1.0)
             elif answer:
                 os.write(keyboard, answer)
             said += (await command.communicate())[1] or b""

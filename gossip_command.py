@@ -11,8 +11,8 @@ def main() -> None:
     interruptible = signal.getsignal(signal.SIGINT) is signal.default_int_handler
     if interruptible:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
-    from gossip.cli.main import main as command
+    from gossip.cli.main import run
 
     if interruptible:
         signal.signal(signal.SIGINT, signal.default_int_handler)
-    command(prog_name="gossip")
+    run()

@@ -1,5 +1,5 @@
 """`python -m gossip` is the `gossip` command."""
 
-from gossip.cli.main import main
+from gossip.cli.main import run
 
-main(prog_name="gossip")
+run()

@@ -6,7 +6,9 @@ The work of a subcommand lies in the module of its name, imported when it is ask
 
 from __future__ import annotations
 
+import atexit
 import difflib
+import gc
 import importlib
 import io
 import os
@@ -134,6 +136,13 @@ def failure(error: Exception) -> click.ClickException:
     if isinstance(error, OSError) and error.strerror:
         text = f"{error.filename}: {error.strerror}" if error.filename else error.strerror
     return click.ClickException(in_options(one_line(text)))
+
+
+def run() -> None:
+    """Runs the command as the program of this process."""
+    # Python's last collections of garbage would take a fifth of a short command's time.
+    atexit.register(gc.freeze)
+    main(prog_name="gossip")
 
 
 def _show_version(context: click.Context, _: click.Parameter, wanted: bool) -> None:

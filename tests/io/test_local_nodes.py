@@ -74,11 +74,20 @@ async def test_a_node_is_listed_while_it_runs_and_not_by_its_forked_child():
 
 
 async def test_nodes_on_a_fixed_port_or_on_port_0_find_nobody():
-    async with workers() as start:
-        first, _ = await start(), await start()
-        await first.close()
+    """A socket stands for the listed node: a real node could find the new ones by itself."""
+    with (
+        socket.create_server((PORT.host, 0)) as listed,
+        local_nodes.register(PORT, "", listed.getsockname()[1]),
+    ):
+        listed.setblocking(False)
         for bind in str(PORT), f"{PORT.host}:0":
-            assert not (await start(name=bind, bind=bind)).joined
+            async with workers() as start:
+                await start(bind=bind)
+            with pytest.raises(BlockingIOError):
+                listed.accept()
+        async with workers() as start:
+            await start()
+        listed.accept()[0].close()  # a node that may take a free port does call
 
 
 async def test_each_label_has_its_own_pool_and_nobody_complains(monkeypatch, caplog):

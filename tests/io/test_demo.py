@@ -32,12 +32,14 @@ from gossip.cli.main import main
 from .processes import running
 
 PATIENT = """
+import sys
 from functools import partial
 import gossip
 from gossip.cli.demo import scenario
 from gossip.cli.main import main
 
-gossip.NodeConfig.lan = partial(gossip.NodeConfig.lan, tcp_timeout=60.0)
+timers = {"probe_interval": 20.0, "probe_timeout": 10.0} if "100" in sys.argv else {}
+gossip.NodeConfig.lan = partial(gossip.NodeConfig.lan, tcp_timeout=60.0, **timers)
 
 def step(key, aim, limit, run, real=scenario.Step):
     return real(key, aim, 4 * limit, run)
@@ -46,7 +48,11 @@ scenario.SECONDS_MAX *= 4
 scenario.Step = step
 main(prog_name="gossip")
 """
-"""The command, given more time for each call, each step and all: the machine may be busy."""
+"""The command, given more time for each call, each step and all: the machine may be busy.
+
+A hundred nodes share one event loop. On a busy machine a turn of that loop takes seconds, so their
+probes get more time, too. `ci/run gates` runs a hundred with the stock timers.
+"""
 
 PROGRAM = [sys.executable, "-c", PATIENT]
 STEPS = ["start", "join", "update", "event", "query", "fail", "leave"]

@@ -145,7 +145,8 @@ class Program:
     def end(self, number: signal.Signals) -> None:
         self._process.send_signal(number)
         out, _ = self._process.communicate(timeout=PATIENCE)
-        assert (self._process.returncode, out.splitlines()[-1]) == (0, "left")
+        assert self._process.returncode == 0
+        assert "left" in out.splitlines()  # a thread of the program may print after that
 
 
 Start = Callable[..., Program]
@@ -229,6 +230,7 @@ def test_a_script_without_asyncio_follows_the_pool_and_leaves_it(program: Start)
     one.until("here: ")
     two = program("examples.blocking_script")
     name = two.until(" at ").split()[0]
+    two.until("here: ")
     one.until(f"+ {name}")
     two.end(signal.SIGINT)
     one.until(f"- {name} left")

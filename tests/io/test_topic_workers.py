@@ -36,8 +36,9 @@ def served(module, folder, workers=3):
         "POOL_FOLDER": str(folder),
         "PYTHONPATH": os.pathsep.join([str(Path(gossip.__file__).parents[1]), str(EXAMPLES)]),
     }
-    # On a busy machine uvicorn would take a worker that is slow to start for hung.
-    environment["UVICORN_TIMEOUT_WORKER_HEALTHCHECK"] = "100"
+    # On a busy machine uvicorn would take a worker that is slow to start for hung. But if a worker
+    # is killed during a health check, uvicorn waits this long before it replaces the worker.
+    environment["UVICORN_TIMEOUT_WORKER_HEALTHCHECK"] = "25"
     given = {"env": environment, "stderr": subprocess.STDOUT, "start_new_session": True}
     with running(sys.executable, *command, f"{name}:app", **given) as server:
         urls = (re.search(r"running on (http://[\d.:]+)", line) for line in server.stdout)

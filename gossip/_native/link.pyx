@@ -12,8 +12,7 @@ cimport cython
 from cpython.bytes cimport PyBytes_AsString, PyBytes_FromStringAndSize
 from libc.math cimport INFINITY
 from libc.stdint cimport uint8_t, uint64_t
-from libc.stdlib cimport free, realloc
-from libc.string cimport memcmp, memcpy, memmove
+from libc.string cimport memcmp, memcpy
 
 from collections import deque
 
@@ -67,63 +66,62 @@ cdef inline bint is_session_frame(int kind) noexcept:
     return REQUEST <= kind <= DATA
 
 
-cdef class Writer:
-    """A queue of whole frames."""
+@cython.final
+@cython.internal
+@cython.no_gc
+cdef class Frame:
+    """An outgoing frame. It is encoded only when it is written, so the queues of all members that
+    listen to a topic share one copy of a message."""
 
-    cdef uint8_t* buffer
-    cdef Py_ssize_t start, end, capacity
+    cdef bytes name, data
+    cdef uint64_t id
+    cdef int kind, id_bytes
+    cdef Py_ssize_t size
+
+    cdef void encode(self, uint8_t* at) noexcept:
+        cdef Py_ssize_t named = len(self.name), data_at = HEADER_BYTES + named + self.id_bytes
+        write_number(at, 4, self.size - HEADER_BYTES)
+        at[4], at[5] = self.kind, named
+        memcpy(at + HEADER_BYTES, PyBytes_AsString(self.name), named)
+        write_number(at + HEADER_BYTES + named, self.id_bytes, self.id)
+        memcpy(at + data_at, PyBytes_AsString(self.data), self.size - data_at)
+
+
+cdef Frame new_frame(int kind, bytes name, bytes data, int id_bytes=0, uint64_t id=0):
+    cdef Py_ssize_t named = len(name), length = len(data)
+    if length > PAYLOAD_BYTES:
+        raise ArgumentError(f"payload: {length} bytes, at most {PAYLOAD_BYTES} fit a frame")
+    if named > NAME_BYTES:
+        raise ArgumentError(f"name: {named} bytes, at most {NAME_BYTES} fit a frame")
+    cdef Frame frame = Frame.__new__(Frame)
+    frame.kind, frame.name, frame.data, frame.id_bytes, frame.id = kind, name, data, id_bytes, id
+    frame.size = HEADER_BYTES + named + id_bytes + length
+    return frame
+
+
+cdef class Writer:
+    """A queue of whole frames: those of `frames` from index `first` on."""
+
+    cdef list frames
+    cdef Py_ssize_t first
     cdef object schedule, flush
     cdef bint scheduled
     cdef Py_ssize_t batch       # how many frames the last write had
-    cdef readonly Py_ssize_t topic_bytes
+    cdef readonly Py_ssize_t size, topic_bytes
     cdef readonly uint64_t taken
     cdef public Py_ssize_t fast_limit
 
     def __init__(self, schedule, flush):
-        self.schedule, self.flush = schedule, flush
+        self.frames, self.schedule, self.flush = [], schedule, flush
 
-    def __dealloc__(self):
-        free(self.buffer)
-
-    @property
-    def size(self):
-        return self.end - self.start
-
-    cdef int reserve(self, Py_ssize_t size) except -1:
-        cdef Py_ssize_t used = self.end - self.start, capacity = 2 * used + size + 1024
-        cdef uint8_t* grown
-        if self.start:
-            memmove(self.buffer, self.buffer + self.start, used)
-            self.start, self.end = 0, used
-        if capacity > self.capacity:
-            grown = <uint8_t*>realloc(self.buffer, capacity)
-            if grown == NULL:
-                raise MemoryError
-            self.buffer, self.capacity = grown, capacity
-        return 0
-
-    cdef int append(self, int kind, bytes name, int id_bytes, uint64_t id, bytes data,
-                    bint alone=False) except -1:
+    cdef int append(self, Frame frame, bint alone=False) except -1:
         """Queues a frame. `alone` means that the caller expects no other frame in this turn of the
         loop. If the last write also had only one frame, this one is written at once, which saves a
         turn of the loop."""
-        cdef Py_ssize_t named = len(name), length = len(data)
-        cdef Py_ssize_t size = HEADER_BYTES + named + id_bytes + length
-        if length > PAYLOAD_BYTES:
-            raise ArgumentError(f"payload: {length} bytes, at most {PAYLOAD_BYTES} fit a frame")
-        if named > NAME_BYTES:
-            raise ArgumentError(f"name: {named} bytes, at most {NAME_BYTES} fit a frame")
-        if self.end + size > self.capacity:
-            self.reserve(size)
-        cdef uint8_t* at = self.buffer + self.end
-        write_number(at, 4, size - HEADER_BYTES)
-        at[4], at[5] = kind, named
-        memcpy(at + HEADER_BYTES, PyBytes_AsString(name), named)
-        write_number(at + HEADER_BYTES + named, id_bytes, id)
-        memcpy(at + size - length, PyBytes_AsString(data), length)
-        self.end += size
-        if not is_session_frame(kind):
-            self.topic_bytes += size
+        self.frames.append(frame)
+        self.size += frame.size
+        if not is_session_frame(frame.kind):
+            self.topic_bytes += frame.size
         if self.scheduled:
             return 0
         if alone and self.batch == 1:
@@ -134,7 +132,7 @@ cdef class Writer:
         return 0
 
     def put(self, uint8_t kind, bytes name not None=b"", bytes data not None=b""):
-        self.append(kind, name, 0, 0, data)
+        self.append(new_frame(kind, name, data))
 
     cpdef wake(self):
         if not self.scheduled:
@@ -142,33 +140,40 @@ cdef class Writer:
             self.schedule()
 
     def take(self):
-        cdef Py_ssize_t at = self.start, size
-        if at < self.end:
-            self.batch = 0
-        while at < self.end and at - self.start < PIECE_BYTES:
-            size = HEADER_BYTES + read_number(self.buffer + at, 4)
-            if not is_session_frame(self.buffer[at + 4]):
-                self.topic_bytes -= size
-            at += size
-            self.batch += 1
-        size, self.start, self.scheduled = at - self.start, at, False
-        data = copy_of(self.buffer + at - size, size) if size else b""
+        self.scheduled = False
+        if not self.size:
+            return b""
+        cdef Py_ssize_t end = self.first, size = 0, index
+        while size < min(self.size, PIECE_BYTES):
+            size += (<Frame>self.frames[end]).size
+            end += 1
+        cdef bytes data = PyBytes_FromStringAndSize(NULL, size)
+        cdef uint8_t* at = <uint8_t*>PyBytes_AsString(data)
+        cdef Frame frame
+        for index in range(self.first, end):
+            frame, self.frames[index] = <Frame>self.frames[index], None
+            frame.encode(at)
+            at += frame.size
+            if not is_session_frame(frame.kind):
+                self.topic_bytes -= frame.size
+        self.batch, self.first = end - self.first, end
+        self.size -= size
         self.taken += size
-        if self.start == self.end:
-            self.start = self.end = 0
-            if self.capacity > 4 * PIECE_BYTES:
-                free(self.buffer)
-                self.buffer, self.capacity = NULL, 0
+        if end > len(self.frames) // 2:
+            del self.frames[:end]
+            self.first = 0
         return data
 
 
 def fan_out(dict writers not None, bytes topic not None, bytes data not None):
+    if len(data) > PIECE_BYTES:
+        return list(writers)
+    cdef Frame frame = new_frame(MESSAGE, topic, data)
     cdef Writer writer
     cdef list others = []
-    cdef Py_ssize_t size = len(data)
     for key, writer in writers.items():
-        if size <= PIECE_BYTES and writer.topic_bytes < writer.fast_limit:
-            writer.append(MESSAGE, topic, 0, 0, data)
+        if writer.topic_bytes < writer.fast_limit:
+            writer.append(frame)
         else:
             others.append(key)
     return others
@@ -281,11 +286,11 @@ cdef class Session:
 
     def send(self, bytes data not None):
         if not self.closed:
-            self.writer.append(DATA, self.address, 0, 0, data)
+            self.writer.append(new_frame(DATA, self.address, data))
 
     def reply(self, uint64_t id, bytes data not None, bint alone=False):
         if not self.closed:
-            self.writer.append(REPLY, self.address, ID_BYTES, id, data, alone)
+            self.writer.append(new_frame(REPLY, self.address, data, ID_BYTES, id), alone)
 
     def request(self, bytes data not None, timeout=None):
         if len(data) > PAYLOAD_BYTES:
@@ -314,7 +319,8 @@ cdef class Session:
     cdef int transmit(self, Call call) except -1:
         data, call.data = call.data, None
         self.in_flight += call.cost
-        self.writer.append(REQUEST, self.address, ID_BYTES, call.id, data, len(self.calls) == 1)
+        frame = new_frame(REQUEST, self.address, data, ID_BYTES, call.id)
+        self.writer.append(frame, len(self.calls) == 1)
         return 0
 
     cdef int send_unsent(self) except -1:
@@ -334,7 +340,7 @@ cdef class Session:
         elif call is not None:
             self.in_flight -= call.cost
             if tell and self.window >= 0:
-                self.writer.append(CANCEL, self.address, ID_BYTES, id, b"")
+                self.writer.append(new_frame(CANCEL, self.address, b"", ID_BYTES, id))
             self.send_unsent()
         return call
 
@@ -418,21 +424,26 @@ cdef class Parser:
         self.on_frame, self.sessions, self.rest, self.name = on_frame, {}, bytearray(), b""
 
     def feed(self, bytes data not None):
-        if self.stopped:
-            return
-        if self.needed:
-            self.rest += data
-            if len(self.rest) < self.needed:
+        cdef Py_ssize_t start = 0, end
+        # Copy only the bytes that complete a partial frame. The frames after it are read in place.
+        while self.needed and not self.stopped:
+            end = start + self.needed - len(self.rest)
+            self.rest += data[start:end]
+            if end > len(data):
                 return
-            data, self.rest, self.needed = bytes(self.rest), bytearray(), 0
-        cdef const uint8_t* at = <const uint8_t*>PyBytes_AsString(data)
-        cdef Py_ssize_t left = len(data), size, named
+            start, completed, self.rest, self.needed = end, bytes(self.rest), bytearray(), 0
+            self.parse(completed, 0)
+        self.parse(data, start)
+
+    cdef int parse(self, bytes data, Py_ssize_t start) except -1:
+        cdef const uint8_t* at = <const uint8_t*>PyBytes_AsString(data) + start
+        cdef Py_ssize_t left = len(data) - start, size, named
         while left and not self.stopped:
             size = HEADER_BYTES if left < HEADER_BYTES else self.frame_size(at)
             if left < size:
                 self.rest += copy_of(at, left)
                 self.needed = size
-                return
+                break
             named = at[5]
             # Consecutive frames mostly have the same name, so reuse its bytes object and cached
             # hash.
@@ -443,6 +454,7 @@ cdef class Parser:
             self.dispatch(at[4], self.name, at + HEADER_BYTES + named, size - HEADER_BYTES - named)
             at += size
             left -= size
+        return 0
 
     cdef Py_ssize_t frame_size(self, const uint8_t* header) except -1:
         cdef uint64_t size = read_number(header, 4), named = header[5], most = PIECE_BYTES

@@ -1,5 +1,6 @@
 """The parser and the send queue of a connection, without a socket."""
 
+import sys
 from random import Random
 
 import pytest
@@ -41,6 +42,18 @@ def test_frames_leave_whole_and_in_order_and_one_flush_is_scheduled_for_many():
     while outbox.size:
         Parser(lambda *fields: popped.append(fields)).feed(outbox.pop())
     assert popped == put
+
+
+def test_the_queues_of_all_members_share_one_copy_of_a_message():
+    writers = {number: Outbox(bool, bool).writer for number in range(100)}
+    messages = [Random(seed).randbytes(50_000) for seed in range(20)]
+    before = list(map(sys.getrefcount, messages))
+    assert not any(fan_out(writers, b"t", data) for data in messages)
+    assert list(map(sys.getrefcount, messages)) == [count + 1 for count in before]
+    expected = b"".join(frame(frames.MESSAGE, b"t", data) for data in messages)
+    for writer in writers.values():
+        assert b"".join(iter(writer.take, b"")) == expected
+    assert list(map(sys.getrefcount, messages)) == before
 
 
 def test_the_frames_of_sessions_leave_topics_their_room(monkeypatch):

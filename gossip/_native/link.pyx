@@ -27,6 +27,11 @@ cdef enum:
     OVERHEAD_BYTES = 100        # added to each message's size for the limit of an `Inbox`
     CALL_BYTES = 1024           # added to each request's size for the window of a `Session`
 
+# A full `Batch` with more frames than this is encoded at once. Its frames are small, so their
+# objects would take much more memory than the limits of a queue count.
+cdef enum:
+    SHARED_FRAMES = 64
+
 cdef enum:                      # gossip/_link/frames.py has all kinds
     MESSAGE = 6
     REQUEST = 10
@@ -70,13 +75,13 @@ cdef inline bint is_session_frame(int kind) noexcept:
 @cython.internal
 @cython.no_gc
 cdef class Frame:
-    """An outgoing frame. It is encoded only when it is written, so the queues of all members that
-    listen to a topic share one copy of a message."""
+    """An outgoing frame. Until it is encoded, the queues of all members that listen to a topic
+    share one copy of its data."""
 
     cdef bytes name, data
     cdef uint64_t id
     cdef int kind, id_bytes
-    cdef Py_ssize_t size
+    cdef Py_ssize_t size, topic_bytes
 
     cdef void encode(self, uint8_t* at) noexcept:
         cdef Py_ssize_t named = len(self.name), data_at = HEADER_BYTES + named + self.id_bytes
@@ -96,35 +101,75 @@ cdef Frame new_frame(int kind, bytes name, bytes data, int id_bytes=0, uint64_t 
     cdef Frame frame = Frame.__new__(Frame)
     frame.kind, frame.name, frame.data, frame.id_bytes, frame.id = kind, name, data, id_bytes, id
     frame.size = HEADER_BYTES + named + id_bytes + length
+    frame.topic_bytes = 0 if is_session_frame(kind) else frame.size
     return frame
 
 
-cdef class Writer:
-    """A queue of whole frames: those of `frames` from index `first` on."""
+@cython.final
+@cython.internal
+cdef class Batch:
+    """The frames of one write. They are either in `frames`, or already in `encoded`."""
 
     cdef list frames
-    cdef Py_ssize_t first
+    cdef bytes encoded
+    cdef Py_ssize_t count, size, topic_bytes
+
+    def __cinit__(self):
+        self.frames = []
+
+    cdef int add(self, Frame frame) except -1:
+        self.frames.append(frame)
+        self.count += 1
+        self.size += frame.size
+        self.topic_bytes += frame.topic_bytes
+        if self.size >= PIECE_BYTES and self.count > SHARED_FRAMES:
+            self.encode()
+        return 0
+
+    cdef bytes encode(self):
+        if self.encoded is not None:
+            return self.encoded
+        self.encoded = PyBytes_FromStringAndSize(NULL, self.size)
+        cdef uint8_t* at = <uint8_t*>PyBytes_AsString(self.encoded)
+        cdef Frame frame
+        for frame in self.frames:
+            frame.encode(at)
+            at += frame.size
+        self.frames = None
+        return self.encoded
+
+
+cdef class Writer:
+    """A queue of outgoing frames, in batches of about `PIECE_BYTES`."""
+
+    cdef list batches
     cdef object schedule, flush
     cdef bint scheduled
-    cdef Py_ssize_t batch       # how many frames the last write had
+    cdef Py_ssize_t last_count  # how many frames the last write had
     cdef readonly Py_ssize_t size, topic_bytes
     cdef readonly uint64_t taken
     cdef public Py_ssize_t fast_limit
 
+    def __cinit__(self):
+        self.batches = []
+
     def __init__(self, schedule, flush):
-        self.frames, self.schedule, self.flush = [], schedule, flush
+        self.schedule, self.flush = schedule, flush
 
     cdef int append(self, Frame frame, bint alone=False) except -1:
         """Queues a frame. `alone` means that the caller expects no other frame in this turn of the
         loop. If the last write also had only one frame, this one is written at once, which saves a
         turn of the loop."""
-        self.frames.append(frame)
+        cdef Batch batch = <Batch>self.batches[len(self.batches) - 1] if self.batches else None
+        if batch is None or batch.size >= PIECE_BYTES:
+            batch = Batch.__new__(Batch)
+            self.batches.append(batch)
+        batch.add(frame)
         self.size += frame.size
-        if not is_session_frame(frame.kind):
-            self.topic_bytes += frame.size
+        self.topic_bytes += frame.topic_bytes
         if self.scheduled:
             return 0
-        if alone and self.batch == 1:
+        if alone and self.last_count == 1:
             self.scheduled = True
             self.flush()
         else:
@@ -141,28 +186,14 @@ cdef class Writer:
 
     def take(self):
         self.scheduled = False
-        if not self.size:
+        if not self.batches:
             return b""
-        cdef Py_ssize_t end = self.first, size = 0, index
-        while size < min(self.size, PIECE_BYTES):
-            size += (<Frame>self.frames[end]).size
-            end += 1
-        cdef bytes data = PyBytes_FromStringAndSize(NULL, size)
-        cdef uint8_t* at = <uint8_t*>PyBytes_AsString(data)
-        cdef Frame frame
-        for index in range(self.first, end):
-            frame, self.frames[index] = <Frame>self.frames[index], None
-            frame.encode(at)
-            at += frame.size
-            if not is_session_frame(frame.kind):
-                self.topic_bytes -= frame.size
-        self.batch, self.first = end - self.first, end
-        self.size -= size
-        self.taken += size
-        if end > len(self.frames) // 2:
-            del self.frames[:end]
-            self.first = 0
-        return data
+        cdef Batch batch = self.batches.pop(0)
+        self.last_count = batch.count
+        self.size -= batch.size
+        self.topic_bytes -= batch.topic_bytes
+        self.taken += batch.size
+        return batch.encode()
 
 
 def fan_out(dict writers not None, bytes topic not None, bytes data not None):

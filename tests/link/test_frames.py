@@ -1,6 +1,7 @@
 """The parser and the send queue of a connection, without a socket."""
 
 import sys
+import tracemalloc
 from random import Random
 
 import pytest
@@ -54,6 +55,19 @@ def test_the_queues_of_all_members_share_one_copy_of_a_message():
     for writer in writers.values():
         assert b"".join(iter(writer.take, b"")) == expected
     assert list(map(sys.getrefcount, messages)) == before
+
+
+@pytest.mark.parametrize("size", [0, 100, 2000])
+def test_a_long_queue_takes_about_the_memory_that_it_counts(size):
+    writer = Outbox(bool, bool).writer
+    tracemalloc.start()
+    try:
+        while writer.size < 2 << 20:
+            writer.put(frames.MESSAGE, b"topic", bytes(size))
+        used = tracemalloc.get_traced_memory()[0]
+    finally:
+        tracemalloc.stop()
+    assert used < 1.4 * writer.size
 
 
 def test_the_frames_of_sessions_leave_topics_their_room(monkeypatch):

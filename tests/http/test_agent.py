@@ -71,11 +71,12 @@ async def test_services_of_files_follow_the_files(tmp_path) -> None:
         await until(b, "web", ["a"], passing=True)
         await logged(a, b"the settings were read again; changed: services")
         (tmp_path / "web.json").unlink()
-        (tmp_path / "x.hcl").write_text("service {\n")
+        # Not HCL: on its first use, the parser of HCL 2 spends seconds on building its tables.
+        (tmp_path / "x.json").write_text('{"service":\n')
         a.signal(signal.SIGHUP)
-        await logged(a, b"x.hcl, line 2")
+        await logged(a, b"x.json, line 2")
         assert [each.node for each in b.find("web")] == ["a"]
-        (tmp_path / "x.hcl").unlink()
+        (tmp_path / "x.json").unlink()
         a.signal(signal.SIGHUP)
         await until(b, "web", [])
         [db] = b.find("db")

@@ -23,8 +23,8 @@ TTL = 6
 class History:
     """A database of versions, and the drops that have returned. Each `get` is checked at once."""
 
-    def __init__(self, pause):
-        self.pause = pause
+    def __init__(self, pause, ttl=TTL):
+        self.pause, self.ttl = pause, ttl
         self.versions = Counter()
         self.drops = defaultdict(list)  # (version, the members that were marked as failed)
         self.gets = self.overlaps = 0
@@ -43,7 +43,7 @@ class History:
                 return value
 
             load.__name__ = name
-            return app.cache(ttl=TTL, at_owner=at_owner, timeout=60)(load)
+            return app.cache(ttl=self.ttl, at_owner=at_owner, timeout=60)(load)
 
         both = {"local": make("local", False), "owned": make("owned", True)}
 
@@ -51,7 +51,7 @@ class History:
             drops, began = [*self.drops[name, key]], time.monotonic()
             version, loaded_at, loader = await both[name].get(key)
             self.gets += 1
-            assert began - loaded_at <= TTL, "a value outlived its ttl"
+            assert began - loaded_at <= self.ttl, "a value outlived its ttl"
             for dropped, failed in drops:
                 assert version >= dropped or failed & {worker.name, loader}, "a stale value"
 
@@ -124,9 +124,36 @@ async def a_drop_reaches_the_owner_last(world):
         await on(reader, reader.read("owned", 0))
 
 
+async def a_partition_heals_at_the_owner_last(world):
+    history = History(pause=None, ttl=3600)
+    pool = Pool(world, history.declare)
+    writer, reader, owner = await pool.add(3)
+
+    async def for_each_key(worker, action):  # enough keys that each worker owns some
+        await asyncio.gather(*(on(worker, action("owned", key)) for key in range(20)))
+
+    await for_each_key(owner, owner.read)
+    world.partition([], [writer.host])
+    await asyncio.sleep(40)  # each side marks the other as failed, and stops gossiping about it
+    await for_each_key(writer, writer.write)
+    world.heal()
+    world.block([writer.host], [owner.host])
+    world.block([owner.host], [writer.host])
+    await world.until(lambda: writer.name in reader.app._features._run.context.peers, within=120)
+    await asyncio.sleep(1)
+    await for_each_key(reader, reader.read)
+    world.heal()
+    await disruptions.recovery(pool)
+    history.excuse_nobody()
+    await for_each_key(reader, reader.read)
+
+
+@pytest.mark.parametrize(
+    "story", [a_drop_reaches_the_owner_last, a_partition_heals_at_the_owner_last]
+)
 @gossip.sim.test(seeds=1)
-async def test_a_copy_that_is_made_during_a_drop_is_dropped_too(world):
-    await a_drop_reaches_the_owner_last(world)
+async def test_a_copy_from_an_owner_that_still_has_the_old_value_is_dropped_too(world, story):
+    await story(world)
 
 
 @gossip.sim.test(seeds=SEEDS)
@@ -167,6 +194,13 @@ def drop_copies_in_one_round(patch):
     patch(feature.Caches, "_drop_everywhere", one_round)
 
 
+def keep_copies_when_the_owner_clears(patch):
+    def ignore(self, peer) -> None:
+        pass
+
+    patch(feature.Caches, "_on_clear_copies", ignore)
+
+
 def give_a_copy_a_new_ttl(patch):
     def put(self, key, entry):
         original(self, key, store.Entry(entry.value, time.monotonic() + TTL))
@@ -183,6 +217,7 @@ def give_a_copy_a_new_ttl(patch):
         (skip_members_without_a_session, deploys, "a stale value"),
         (drop_copies_in_one_round, a_drop_reaches_the_owner_last, "a stale value"),
         (keep_values_after_a_partition, faults, "a stale value"),
+        (keep_copies_when_the_owner_clears, a_partition_heals_at_the_owner_last, "a stale value"),
         (give_a_copy_a_new_ttl, faults, "outlived its ttl"),
     ],
 )

@@ -12,7 +12,8 @@ cover the members that have no session at that moment:
   peer to clear its caches. A new member sends no such message, so a deploy clears nothing.
 
 With `at_owner`, a member that has confirmed a drop could copy the old value from an owner that has
-not received the drop yet. So a second round of requests drops the copies.
+not received the drop yet. So a second round of requests drops the copies. For the same reason, an
+owner that is told to clear its caches tells the peers that fetched from it to clear their copies.
 """
 
 from __future__ import annotations
@@ -53,6 +54,7 @@ class Caches(Feature[CacheSpec]):
         self.stores = self._loader.stores
         self._drop = app.message("cache.drop", self._on_drop)
         self._clear = app.message("cache.clear", self._on_clear)
+        self._clear_copies = app.message("cache.clear_copies", self._on_clear_copies)
         self._ready = False
         self._unconnected: set[str] = set()
         self._drop_seconds = {name: Histogram() for name in declared}
@@ -90,6 +92,7 @@ class Caches(Feature[CacheSpec]):
             self._clear.send(peer)
 
     def on_close(self, peer: Peer, orderly: bool) -> None:
+        self._loader.fetched_by.discard(peer.name)  # its next session begins with a clear
         if not orderly:
             self.on_member(peer.name, gone=False)
 
@@ -105,12 +108,12 @@ class Caches(Feature[CacheSpec]):
 
     def close(self) -> None:
         self._loader.threads.close()
-        self._on_clear(self.app.local)
+        self._clear_all()
 
     def forked(self) -> None:
         """Called in a forked child, which would receive no drops. Clears all values, so that each
         `get` misses and then raises ForkedError."""
-        self._on_clear(self.app.local)
+        self._clear_all()
 
     # Drops.
 
@@ -188,9 +191,19 @@ class Caches(Feature[CacheSpec]):
         _drop_from(self.stores[name], self.declared[name], key)
         return originals is not None
 
-    def _on_clear(self, peer: Peer) -> None:
+    def _clear_all(self) -> None:
         for store in self._all_stores():
             store.clear()
+
+    def _on_clear(self, peer: Peer) -> None:
+        self._clear_all()
+        for name in sorted(self._loader.fetched_by & self.peers.keys()):
+            self._clear_copies.send(self.peers[name])
+        self._loader.fetched_by.clear()
+
+    def _on_clear_copies(self, peer: Peer) -> None:
+        for name in self._loader.originals:
+            self.stores[name].clear()
 
     def stats(self) -> Mapping[str, Metrics]:
         stats: dict[str, Metrics] = {}

@@ -48,6 +48,7 @@ class Loader:
     Attributes:
         stores: for each cache, the store that `get` reads.
         originals: for each cache with `at_owner`, the encoded values that this member loaded.
+        fetched_by: the names of the peers that may have copies of the originals.
     """
 
     def __init__(
@@ -59,6 +60,7 @@ class Loader:
         self.threads = Threads(app)
         self.stores: dict[str, Store] = {}
         self.originals: dict[str, Store] = {}
+        self.fetched_by: set[str] = set()
         for name, spec in declared.items():
             load = partial(self._call, spec)
             if spec.value is not None:
@@ -115,6 +117,7 @@ class Loader:
             spec.encode_key(key)
         except ValueError:
             return None
+        self.fetched_by.add(peer.name)
         self._fetches += 1
         try:
             return await self._respond(spec, key)

@@ -24,8 +24,8 @@ JOBS = "report", "sweep", "mail"
 class History:
     """What all workers ran, as no worker can see it."""
 
-    def __init__(self, world, group=None):
-        self.world, self.group = world, group
+    def __init__(self, world, **options):
+        self.world, self.options = world, options
         self.runs = {name: [] for name in JOBS}
         self.inside = {name: [] for name in JOBS}
         self.overlaps = 0
@@ -45,7 +45,7 @@ class History:
                     self.inside[name].remove(worker)
 
             job.__name__ = name
-            app.every(PERIOD, group=self.group)(job)
+            app.every(PERIOD, **self.options)(job)
 
     def some(self, count):
         return random.sample([*self.pool.workers.values()], count)
@@ -161,7 +161,8 @@ async def partitions(world):
 
 
 async def faults_with_a_group(world):
-    history = History(world, partial(gossip.consensus.Group, directory="raft"))
+    # Two outages can put a job more than the default `grace` behind, and it would then skip slots.
+    history = History(world, group=partial(gossip.consensus.Group, directory="raft"), grace=120)
     pool = history.pool
     hosts = [worker.host for worker in await pool.add(3)]
     for fault in random.sample(["deploy", "power cut", "all", "pause", "partition"], 2):

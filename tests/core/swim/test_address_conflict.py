@@ -104,9 +104,9 @@ def test_the_two_forms_of_one_ipv4_address_are_a_conflict() -> None:
 # A member that has come back elsewhere.
 
 
-def moved(state: str = "alive", **old: Any) -> tuple[Solo, Puppet, Puppet]:
+def moved(state: str = "alive", ask_claimed: int = 1, **old: Any) -> tuple[Solo, Puppet, Puppet]:
     """A member that does not answer any more, and the same name at an address that does."""
-    solo = Solo.start()
+    solo = Solo.start(ask_claimed=ask_claimed)
     former = solo.member("peer", incarnation=7, **old)
     solo.members(3)
     former.answers = False
@@ -125,6 +125,35 @@ def test_who_is_silent_at_the_old_address_is_taken_at_the_new_one(state: str) ->
     assert (solo.row(b"peer")[1], solo.state(b"peer")) == (again.ip, "alive")
     told = [event[0] for event in solo.events if b"peer" in event[1]]
     assert told == (["left", "joined"] if state == "alive" else ["joined"])
+
+
+@pytest.mark.parametrize("state", ["alive", "dead"])
+def test_the_check_keeps_the_generation_and_the_capabilities(state: str) -> None:
+    solo, _, again = moved(state)
+    solo.hear(again.alive(run=77, can=3))
+    solo.run_for(2 * SECOND)
+    forwarded = [each for each in solo.messages("alive") if each["Incarnation"] == 9]
+    assert {(each.body.get("Run"), each.body.get("Can")) for each in forwarded} == {(77, 3)}
+
+
+@pytest.mark.parametrize(
+    ("leave", "incarnation", "ask_claimed", "is_accepted"),
+    [
+        pytest.param(wire.dead(b"peer", 7, b"peer"), 9, 1, True, id="its leave"),
+        pytest.param(wire.dead(b"peer", 6, b"peer"), 9, 1, False, id="an older leave"),
+        pytest.param(wire.dead(b"peer", 7, b"x"), 9, 1, False, id="an accusation"),
+        pytest.param(wire.dead(b"peer", 7, b"peer"), 7, 1, False, id="an older address"),
+        pytest.param(wire.dead(b"peer", 7, b"peer"), 9, 0, False, id="memberlist's rules"),
+    ],
+)
+def test_the_new_address_of_a_failed_member_needs_no_check_after_its_leave(
+    leave: bytes, incarnation: int, ask_claimed: int, is_accepted: bool
+) -> None:
+    solo, _, again = moved("dead", ask_claimed)
+    solo.hear(leave)
+    assert solo.state(b"peer") == "dead"
+    solo.hear(again.alive(incarnation))
+    assert (solo.row(b"peer")[1] == again.ip) == is_accepted
 
 
 def test_a_move_is_passed_on_with_the_goodbye_before_it() -> None:

@@ -16,8 +16,10 @@ cdef struct conflict_check_t:
     identity_t *nodes[2]         # references: the node at each address; NULL: free slot
     uint32_t[2] pings            # sequence numbers
     bint[2] answered
-    uint32_t incarnation         # of the claim
-    uint64_t key                 # the claim marks this node's previous generation as failed
+    uint32_t incarnation         # of the claim, as are the next two
+    uint32_t run
+    uint32_t can
+    uint64_t key                 # of the claim, from claim_key
     bint failed                  # the claim is about our previous generation, marked as failed
     bint first                   # the result of was_first when the claim arrived
     uint32_t stream              # of a TCP ping
@@ -145,6 +147,22 @@ cdef void drop_own_queued_claim(swim_t* s) noexcept nogil:
     cdef broadcast_t* own = names_find(queue, name, hash_bytes(queue.seed, name.ptr, name.len))
     if own != NULL:
         queue_end(queue, own)
+
+
+cdef void remember_leave(swim_t* s, const member_t* row, const claim_t* claim) noexcept nogil:
+    """Remember a leave of a failed member, which the merge rules ignore. If the member has moved,
+    the next message has its new address."""
+    if (row.state == STATE_DEAD and slice_equal(claim.node, claim.from_)
+            and not is_older(claim.incarnation, row.incarnation)):
+        s.moves.left_hash, s.moves.left_incarnation = row.entry.hash, row.incarnation
+
+
+cdef inline bint has_announced_move(swim_t* s, const member_t* row,
+                                    const alive_t* alive) noexcept nogil:
+    """Whether a failed member's claim from another address follows a leave of that member."""
+    return (row.state == STATE_DEAD and s.moves.left_hash == row.entry.hash
+            and s.moves.left_incarnation == row.incarnation
+            and is_newer(alive.incarnation, row.incarnation))
 
 
 cdef inline bint is_stale_claim(const member_t* row, uint32_t incarnation) noexcept nogil:

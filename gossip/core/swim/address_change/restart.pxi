@@ -7,7 +7,9 @@
 # itself). After that every member accepts the new address, including Go members.
 #
 # The new process does this when its seeds report its previous generation. Any other member does it
-# if it learns the new address before it has seen that dead message.
+# if it learns the new address before it has seen that dead message. A member that has marked the
+# previous generation as failed trusts the leave, too: a check of its own would delay each hop of
+# the gossip by a second.
 
 cdef enum:
     CONFLICT_CHECK_ROUNDS = 4
@@ -42,8 +44,8 @@ cdef void correct_sender(swim_t* s, const addr_t* to, const member_t* row,
 
 cdef void retire_previous_generation(swim_t* s, uint32_t incarnation, bint failed) noexcept nogil:
     """Announce that this node's previous generation left at `incarnation`, and that the current
-    generation is alive. The announcement is repeated for members that miss it. Members that have
-    marked the previous generation as failed ignore it (protocol §19.3)."""
+    generation is alive. The announcement is repeated for members that miss it. Go members that
+    have marked the previous generation as failed ignore it (protocol §19.3)."""
     cdef announcements_t* a = announcing_of(s)
     if a == NULL or (a.parted and not is_newer(incarnation, a.gone) and failed):
         return
@@ -63,21 +65,18 @@ cdef void retire_previous_generation(swim_t* s, uint32_t incarnation, bint faile
     announce_at(s, s.now_ns)
 
 
-cdef void move_member(swim_t* s, uint32_t index, const identity_t* to,
-                      uint32_t incarnation) noexcept nogil:
+cdef void move_member(swim_t* s, uint32_t index, alive_t alive) noexcept nogil:
     """Replace a member's old generation with the new one at another address."""
     cdef member_t* row = row_at(s, index)
     cdef claim_t claim
-    cdef alive_t alive
     memset(&claim, 0, sizeof(claim))
     claim.incarnation = row.incarnation
-    claim.node = identity_name(to)
+    claim.node = alive.node
     claim.from_ = claim.node
     if is_up(row):
         handle_dead(s, &claim, 0)
     elif row.state == STATE_DEAD:
         member_left(s, row)
-    alive_as(to, incarnation, &alive)
     handle_alive(s, &alive)
 
 
@@ -99,6 +98,7 @@ cdef void conflict_check_resolve(swim_t* s, conflict_check_t* doubt) noexcept no
     cdef uint32_t place = conflict_check_outcome(doubt)
     cdef bint stands_still = False
     cdef int verdict = VERDICT_IGNORE
+    cdef alive_t alive
     if session != NULL and session.role == SESSION_CONFLICT_CHECK:
         stands_still = session.opened and place != ADDR_BOTH
         session_end(s, session, NULL, 0)
@@ -114,7 +114,9 @@ cdef void conflict_check_resolve(swim_t* s, conflict_check_t* doubt) noexcept no
     elif verdict == VERDICT_PART and index == s.self_row:
         retire_previous_generation(s, doubt.incarnation, doubt.failed)
     elif verdict == VERDICT_PART:
-        move_member(s, index, claimed, doubt.incarnation)
+        alive_as(claimed, doubt.incarnation, &alive)
+        alive.run, alive.can = doubt.run, doubt.can
+        move_member(s, index, alive)
     conflict_check_end(s, doubt)
 
 
@@ -192,7 +194,7 @@ cdef void conflict_check_begin(swim_t* s, const member_t* row, const alive_t* al
     suppress_claim(s, key, CONFLICT_CHECK_PAUSE_NS)
     doubt.nodes[HELD] = identity_retain(row.identity)
     doubt.nodes[CLAIMED] = other
-    doubt.incarnation = alive.incarnation
+    doubt.incarnation, doubt.run, doubt.can = alive.incarnation, alive.run, alive.can
     doubt.key = key
     doubt.first = was_first(s, alive.incarnation)
     doubt.failed = failed
@@ -205,6 +207,9 @@ cdef void handle_conflicting_claim(swim_t* s, const member_t* row, const alive_t
                                    int verdict, bint failed) noexcept nogil:
     """Act on the verdict for a claim from another address: correct the sender, or start a conflict
     check. Other verdicts need no action here."""
+    if verdict == VERDICT_ASK and s.settings.ask_claimed and has_announced_move(s, row, alive):
+        move_member(s, row.number, alive[0])
+        return
     if verdict == VERDICT_CORRECT or verdict == VERDICT_ASK:
         s.stats[STAT_CONFLICTS] += 1
     if verdict == VERDICT_CORRECT:

@@ -14,5 +14,7 @@ cdef struct moves_t:
     conflict_check_t* doubts            # DOUBTS_MAX entries; allocated on first use
     announcements_t* announcing  # allocated on first use
     conflict_t* conflicts      # CONFLICTS_REMEMBERED entries; allocated on first use
+    uint64_t left_hash         # of the name of the last failed member whose leave arrived
+    uint32_t left_incarnation  # of that member's row at the time
     int64_t correction_tokens_ns  # token bucket for corrections
     int64_t meeting_tokens_ns  # token bucket for the push/pulls of handle_moved_pinger

@@ -99,8 +99,8 @@ class Topic:
     async def drain(self, *, timeout: float | None = None) -> None:
         """Waits until what you have published is written to the connections of all listeners.
 
-        Call it before you block the loop, and after every hundred or so messages of a burst: each
-        call costs a system call for each member.
+        Call it before you block the loop, and in a burst after about a hundred messages or one
+        megabyte, whichever comes first. Each call costs a system call for each member.
 
         It waits at most a second. A member that has not caught up by then may miss messages, and is
         not waited for again until it has caught up.

@@ -204,6 +204,25 @@ async def test_a_quick_restart_is_told_by_nodes_that_know_processes(release):
         pool.no_old_node_complained()
 
 
+@pytest.mark.cell(SIZE + 2, seconds=20)
+async def test_a_failed_node_of_either_release_returns_at_a_new_address():
+    async with pool_of(THIRD, old={1, 2, 3}) as pool:
+        for number, name in enumerate(("n3", "n6"), SIZE + 1):
+            (before := pool.nodes.pop(name)).kill()
+            pool.restarted.append(name)
+            for node in pool.nodes.values():
+                await node.saw("failed", LAN.failed_within(SIZE), name=name)
+            seeds = [pool.nodes["n1" if name == "n6" else "n5"].settings["bind"]]
+            node = Node(name, pool.network.host(number), release=before.release, seeds=seeds)
+            pool.nodes[name] = await pool.stack.enter_async_context(node)
+            await pool.all_see_all()
+        await everything_reaches_everybody(pool, "moved")
+        for node in pool.nodes.values():
+            assert {e["name"] for e in node.events if e.kind == "failed"} <= {"n3", "n6"}
+            assert not [event for event in node.events if event.kind == "conflict"]
+        pool.no_old_node_complained()
+
+
 @pytest.mark.cell(SIZE, seconds=30)
 async def test_new_nodes_find_a_silent_member_of_either_release_and_old_ones_notice_nothing():
     async with pool_of(SECOND, old={1, 2, 3}) as pool:

@@ -161,7 +161,7 @@ cdef inline bint has_announced_move(swim_t* s, const member_t* row,
                                     const alive_t* alive) noexcept nogil:
     """Whether a failed member's claim from another address follows a leave of that member."""
     return (row.state == STATE_DEAD and s.moves.left_hash == row.entry.hash
-            and s.moves.left_incarnation == row.incarnation
+            and relation_of(s.moves.left_incarnation, row.incarnation) == RELATION_EQUAL
             and is_newer(alive.incarnation, row.incarnation))
 
 

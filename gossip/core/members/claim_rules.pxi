@@ -11,7 +11,7 @@
 #   - An alive claim needs a newer incarnation to win. So only the suspect can clear a suspicion,
 #     by refuting it with an incarnation that its accusers have not seen.
 #   - Suspect and dead claims win at an equal incarnation, since they must be later than the alive.
-#   - Dead never becomes left, and left never becomes dead: the first of the two is final.
+#   - No claim turns dead into left, or left into dead: the first of the two is final.
 #   - An accusation of this node is refuted, never accepted. The exception is a leaving node, for
 #     which the dead claim completes the leave.
 #
@@ -19,7 +19,8 @@
 # addresses are checked, because one may belong to an earlier generation (process) of the same node.
 # The check is skipped in two cases. The first is a free name: its node has left, or has been dead
 # for longer than the reclaim time. The second is that both claims have the same generation: then
-# the process has moved, and the newer incarnation wins.
+# the process has moved, and the newer incarnation wins. A failed member whose leave arrives with the
+# claim counts as left; swim/address_change/restart.pxi decides that.
 #
 # Two things differ from memberlist on purpose.
 #

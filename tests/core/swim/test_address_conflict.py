@@ -142,7 +142,7 @@ def test_the_check_keeps_the_generation_and_the_capabilities(state: str) -> None
         pytest.param(wire.dead(b"peer", 7, b"peer"), 9, 1, True, id="its leave"),
         pytest.param(wire.dead(b"peer", 6, b"peer"), 9, 1, False, id="an older leave"),
         pytest.param(wire.dead(b"peer", 7, b"x"), 9, 1, False, id="an accusation"),
-        pytest.param(wire.dead(b"peer", 7, b"peer"), 7, 1, False, id="an older address"),
+        pytest.param(wire.dead(b"peer", 9, b"peer"), 9, 1, False, id="the address that left"),
         pytest.param(wire.dead(b"peer", 7, b"peer"), 9, 0, False, id="memberlist's rules"),
     ],
 )
@@ -154,6 +154,14 @@ def test_the_new_address_of_a_failed_member_needs_no_check_after_its_leave(
     assert solo.state(b"peer") == "dead"
     solo.hear(again.alive(incarnation))
     assert (solo.row(b"peer")[1] == again.ip) == is_accepted
+
+
+def test_an_earlier_leave_does_not_replace_the_check() -> None:
+    solo, _, again = moved("dead")
+    solo.hear(wire.dead(b"peer", 7, b"peer"))
+    solo.run_for(MILLISECOND)
+    solo.hear(again.alive())
+    assert solo.row(b"peer")[1] != again.ip
 
 
 def test_a_move_is_passed_on_with_the_goodbye_before_it() -> None:

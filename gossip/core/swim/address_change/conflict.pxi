@@ -150,19 +150,18 @@ cdef void drop_own_queued_claim(swim_t* s) noexcept nogil:
 
 
 cdef void remember_leave(swim_t* s, const member_t* row, const claim_t* claim) noexcept nogil:
-    """Remember a leave of a failed member, which the merge rules ignore. If the member has moved,
-    the next message has its new address."""
-    if (row.state == STATE_DEAD and slice_equal(claim.node, claim.from_)
-            and not is_older(claim.incarnation, row.incarnation)):
-        s.moves.left_hash, s.moves.left_incarnation = row.entry.hash, row.incarnation
+    if slice_equal(claim.node, claim.from_):
+        s.moves.last_leave = leave_t(row.entry.hash, claim.incarnation, s.now_ns)
 
 
 cdef inline bint has_announced_move(swim_t* s, const member_t* row,
                                     const alive_t* alive) noexcept nogil:
-    """Whether a failed member's claim from another address follows a leave of that member."""
-    return (row.state == STATE_DEAD and s.moves.left_hash == row.entry.hash
-            and relation_of(s.moves.left_incarnation, row.incarnation) == RELATION_EQUAL
-            and is_newer(alive.incarnation, row.incarnation))
+    """Whether a failed member's claim from another address arrived together with a leave of that
+    member, as `write_moved` sends them."""
+    cdef const leave_t* leave = &s.moves.last_leave
+    return (row.state == STATE_DEAD and leave.name_hash == row.entry.hash
+            and leave.at_ns == s.now_ns and not is_older(leave.incarnation, row.incarnation)
+            and is_newer(alive.incarnation, leave.incarnation))
 
 
 cdef inline bint is_stale_claim(const member_t* row, uint32_t incarnation) noexcept nogil:

@@ -206,7 +206,7 @@ cdef void conflict_check_begin(swim_t* s, const member_t* row, const alive_t* al
 cdef void handle_conflicting_claim(swim_t* s, const member_t* row, const alive_t* alive,
                                    int verdict, bint failed) noexcept nogil:
     """Act on the verdict for a claim from another address: correct the sender, or start a conflict
-    check. Other verdicts need no action here."""
+    check, unless the sender has made that check. Other verdicts need no action here."""
     if verdict == VERDICT_ASK and s.settings.ask_claimed and has_announced_move(s, row, alive):
         move_member(s, row.number, alive[0])
         return

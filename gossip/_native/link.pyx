@@ -27,8 +27,8 @@ cdef enum:
     OVERHEAD_BYTES = 100        # added to each message's size for the limit of an `Inbox`
     CALL_BYTES = 1024           # added to each request's size for the window of a `Session`
 
-# A full `Batch` with more frames than this is encoded at once. Its frames are small, so their
-# objects would take much more memory than the limits of a queue count.
+# A full `Batch` with more frames than this is encoded at once. The objects of so many frames
+# could take much more memory than the limits of a queue count.
 cdef enum:
     SHARED_FRAMES = 64
 
@@ -122,8 +122,6 @@ cdef class Batch:
         self.count += 1
         self.size += frame.size
         self.topic_bytes += frame.topic_bytes
-        if self.size >= PIECE_BYTES and self.count > SHARED_FRAMES:
-            self.encode()
         return 0
 
     cdef bytes encode(self):
@@ -167,6 +165,8 @@ cdef class Writer:
         batch.add(frame)
         self.size += frame.size
         self.topic_bytes += frame.topic_bytes
+        if batch.size >= PIECE_BYTES and batch.count > SHARED_FRAMES:
+            batch.encode()
         if self.scheduled:
             return 0
         if alone and self.last_count == 1:
@@ -188,12 +188,14 @@ cdef class Writer:
         self.scheduled = False
         if not self.batches:
             return b""
-        cdef Batch batch = self.batches.pop(0)
+        cdef Batch batch = self.batches[0]
+        data = batch.encode()  # first, so that a MemoryError loses no frame
+        del self.batches[0]
         self.last_count = batch.count
         self.size -= batch.size
         self.topic_bytes -= batch.topic_bytes
         self.taken += batch.size
-        return batch.encode()
+        return data
 
 
 def fan_out(dict writers not None, bytes topic not None, bytes data not None):

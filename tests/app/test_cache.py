@@ -221,6 +221,29 @@ async def test_a_deploy_clears_nothing_and_a_script_can_clear_all(world):
     assert await get(worker, 1) == User(1, 1)
 
 
+@gossip.sim.test(seeds=8)
+async def test_a_fetch_from_a_starting_owner_costs_no_copies(world):
+    def declare(app, worker):
+        async def double(number: int) -> int:
+            return 2 * number
+
+        worker.doubles = app.cache(ttl=3600, at_owner=True)(double)
+
+    pool = Pool(world, declare)
+    world.network(delay=(0.0005, 0.03))
+    reader, *_, busy = await pool.add(4)
+    await asyncio.sleep(3)
+    await on(reader, reader.doubles.get(0))
+    pool.start()
+    world.stall(busy.host, 0.5)  # so its session, which begins with a clear, opens last
+    reads = []
+    for number in range(1, 100):
+        reads.append(on(reader, reader.doubles.get(number)))
+        await asyncio.sleep(0.01)
+    await asyncio.gather(*reads)
+    assert reader.node.stats().apps["test"]["cache"]["double"]["entries"] == 100
+
+
 @gossip.sim.test(seeds=1)
 async def test_a_member_that_not_all_know_yet_stores_nothing(world):
     db = Database()

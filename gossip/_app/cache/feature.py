@@ -92,7 +92,7 @@ class Caches(Feature[CacheSpec]):
             self._clear.send(peer)
 
     def on_close(self, peer: Peer, orderly: bool) -> None:
-        self._loader.fetched_by.discard(peer.name)  # its next session begins with a clear
+        self._loader.fetched_by.discard(peer.name)  # `on_open` would send it a clear
         if not orderly:
             self.on_member(peer.name, gone=False)
 

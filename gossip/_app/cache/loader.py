@@ -117,7 +117,8 @@ class Loader:
             spec.encode_key(key)
         except ValueError:
             return None
-        self.fetched_by.add(peer.name)
+        if self.originals[name].enabled:  # until then, each fetch gets a fresh value
+            self.fetched_by.add(peer.name)
         self._fetches += 1
         try:
             return await self._respond(spec, key)

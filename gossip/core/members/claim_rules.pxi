@@ -19,8 +19,8 @@
 # addresses are checked, because one may belong to an earlier generation (process) of the same node.
 # The check is skipped in two cases. The first is a free name: its node has left, or has been dead
 # for longer than the reclaim time. The second is that both claims have the same generation: then
-# the process has moved, and the newer incarnation wins. A failed member whose leave arrives with the
-# claim counts as left; swim/address_change/restart.pxi decides that.
+# the process has moved, and the newer incarnation wins. A failed member whose leave arrives with
+# the claim counts as left; swim/address_change/restart.pxi decides that.
 #
 # Two things differ from memberlist on purpose.
 #

@@ -192,7 +192,7 @@ def explain(name: str, why: Why, now: float, lost: str = "") -> str:
     if why.called == "connected":
         return "It runs, and TCP reaches it; UDP between it and the others may not."
     for_good = f"If it is gone for good: gossip force-leave {quote(name)}"
-    return f"Its host, or the network to it, is down. {for_good}"
+    return f"Its host, or the network to it, is down. If it runs: gossip doctor there. {for_good}"
 
 
 def explain_leave(kinds: Sequence[str]) -> str:

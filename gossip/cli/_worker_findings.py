@@ -44,7 +44,8 @@ def reported_findings(
         replace(finding, text=printable(f"{listed(names)}: {finding.text}"))
         for finding, names in reporters.items()
     ]
-    # Jobs come last, because most other faults also make them late.
+    # Waiting keys and late jobs come last, because most other faults also cause them.
+    found.sort(key=lambda each: each.code == "owner")
     return found + [
         Finding("job", printable(it.text)) for it in job_problems(workers) if wanted(it)
     ]

@@ -192,6 +192,11 @@ def test_the_first_explanation_that_fits_is_given(known: Why, verdict: str) -> N
     assert explain("db-3", known, NOW).startswith(verdict)
 
 
+def test_a_member_that_nothing_reaches_may_still_run() -> None:
+    verdict = explain("db-3", why("failed", "failed", called="no answer in 3 s"), NOW)
+    assert verdict.index("gossip doctor there") < verdict.index("gossip force-leave db-3")
+
+
 def test_what_the_agent_finds_lost_now_explains_more_than_what_is_remembered() -> None:
     lost = "UDP from here to db-3 is lost"
     assert explain("db-3", why("alive", "blocked"), NOW, lost) == (

@@ -336,6 +336,12 @@ def test_a_closed_port_is_one_finding_and_comes_before_its_effects(monkeypatch, 
     assert "The numbers leave out the unreachable workers: b\n" in capsys.readouterr().out
 
 
+def test_waiting_keys_come_after_their_cause_if_only_workers_report_it():
+    problems = (1, "owner", "shop/function/b", "waits for b"), (2, "tcp", "b", "no connection")
+    [app] = summarize([reporting("a", *problems), reporting("b")], "shop", None)
+    assert [it["code"] for it in app["findings"]] == ["tcp-out", "owner"]
+
+
 async def test_doctor_also_makes_one_finding_of_a_closed_port(monkeypatch):
     a, b = reporting("a", (1, "tcp", "b", "no connection")), Worker(reporting("b").member)
     closed = Finding("tcp-out", "no answer")

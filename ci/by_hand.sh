@@ -34,7 +34,7 @@ stage_debug() {
 # `python -m bench.reports.request_times` (a request compared with Redis).
 stage_bench() { measure bench; }
 
-# `ci/run full` runs these long stages, each in at most half an hour. Two programs have no stage:
+# `ci/run full` runs these long stages, each in at most 40 minutes. Two programs have no stage:
 # bench/reports/false_positives.py compares with memberlist under Lifeguard's load and takes hours,
 # and bench/reports/propagation_times.py compares gossip latency with Go's, on an idle machine.
 full=(long_fuzz long_interop long_quiet long_faults long_engine_1 long_engine_2 long_programs

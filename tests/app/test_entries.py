@@ -106,6 +106,18 @@ async def test_large_entries_move_with_a_warning(world, monkeypatch, takes_parts
 
 
 @gossip.sim.test(seeds=1)
+async def test_an_entry_that_moves_in_parts_arrives_once_and_leaves_its_sender(world, monkeypatch):
+    monkeypatch.setattr(limits, "PART_BYTES", 100)
+    pool = Pool(world, rooms_of(Room))
+    [old] = await pool.add()
+    old.rooms["a"] = Room(["x" * 1000])
+    [new] = await pool.add()
+    await pool.stop(old)
+    assert (old.rooms, new.rooms) == ({}, {"a": Room(["x" * 1000])})
+    assert [metrics(new)[f"entries_{each}_total"] for each in ("received", "discarded")] == [1, 0]
+
+
+@gossip.sim.test(seeds=1)
 async def test_a_growing_entry_is_reported_while_the_program_has_it(world, monkeypatch):
     monkeypatch.setattr(limits, "ENTRY_BYTES_MAX", 5000)
     [worker] = await Pool(world, rooms_of(Room)).add()

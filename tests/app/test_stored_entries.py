@@ -682,6 +682,32 @@ async def test_a_step_of_the_wall_clock_deletes_nothing(world, store):
 
 
 @gossip.sim.test(seeds=1)
+async def test_a_row_gets_its_full_time_if_the_stores_clock_was_behind_at_its_use(
+    world, monkeypatch
+):
+    [worker] = await Pool(world, partial(counter, expire_after=1)).add()
+    await asyncio.sleep(5)
+    with monkeypatch.context() as patch:
+        patch.setattr(Store, "now", lambda store, now=Store.now: now(store) - 1900)
+        await count(worker, "a")
+    await asyncio.sleep(1)
+    assert stored() == [("a", 1)]
+    await world.until(lambda: not stored(), within=2)
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_entry_that_is_added_under_an_expired_key_gets_its_full_time(world):
+    [worker] = await Pool(world, partial(storeless_counter, expire_after=8)).add()
+    await count(worker, "a")
+    await asyncio.sleep(12)
+    assert not worker.views
+    worker.views["a"] = 5
+    await asyncio.sleep(7.9)
+    assert worker.views == {"a": 5}
+    await world.until(lambda: not worker.views, within=4)
+
+
+@gossip.sim.test(seeds=1)
 async def test_rows_get_their_full_time_when_a_deploy_adds_expire_after(world):
     expiring = partial(counter, expire_after=40)
     pool = Pool(world, expiring)

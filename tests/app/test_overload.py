@@ -90,8 +90,9 @@ async def test_calls_that_can_all_begin_in_time_keep_their_order(world, monkeypa
     assert owner.began == [*range(14)]
 
 
+@pytest.mark.parametrize(("seconds", "most"), [(0.004, 3), (0.02, 1)])
 @gossip.sim.test(seeds=1)
-async def test_calls_that_compute_let_the_loop_run_between_them(world, monkeypatch):
+async def test_calls_that_compute_let_the_loop_run_between_them(world, monkeypatch, seconds, most):
     computed, turns = 0.0, Counter()
     for module in admission, call_queue, callee, context, executor, feature:
         monkeypatch.setattr(module, "monotonic", lambda: time.monotonic() + computed)
@@ -100,7 +101,7 @@ async def test_calls_that_compute_let_the_loop_run_between_them(world, monkeypat
         @app.function(timeout=60)
         async def compute() -> None:
             nonlocal computed
-            computed += 0.004
+            computed += seconds
             turns[worker.turn] += 1
 
         worker.compute, worker.turn = compute, 0
@@ -113,7 +114,7 @@ async def test_calls_that_compute_let_the_loop_run_between_them(world, monkeypat
     [worker] = await Pool(world, declare).add()
     calls = [on(worker, worker.compute.at("w0")) for _ in range(100)]
     await asyncio.gather(on(worker, count_turns()), *calls)
-    assert max(turns.values()) == 3
+    assert max(turns.values()) == most
 
 
 @gossip.sim.test(seeds=1)

@@ -315,6 +315,26 @@ async def test_at_the_owner_the_pool_loads_a_key_once_and_survives_a_frozen_owne
 
 
 @gossip.sim.test(seeds=1)
+async def test_a_get_during_a_drop_leaves_no_copy_of_the_old_value(world):
+    db = Database(at_owner=True)
+    workers = await Pool(world, db.declare).add(3)
+    await asyncio.sleep(1)
+    await get(workers[0], 7)
+    owner, writer, reader = sorted(workers, key=lambda each: (each.name, 7) not in db.loads)
+    db.version = 1
+    world.stall(reader.host, 0.2)  # delays the second round of requests
+    drop = on(writer, writer.users.drop(7))
+    await asyncio.sleep(0.1)
+    world.block([writer.host], [owner.host])  # so that round reaches the reader first
+    await asyncio.sleep(0.2)
+    await get(reader, 7)
+    assert not drop.done()
+    world.heal()
+    await drop
+    assert await get(reader, 7) == User(7, 1)
+
+
+@gossip.sim.test(seeds=1)
 async def test_a_drop_by_a_version_with_another_type_of_key_clears_the_cache(world):
     def newer(app, worker):
         @app.cache(ttl=100)

@@ -98,6 +98,23 @@ async def test_a_row_that_cannot_be_read_is_kept_and_stops_its_job_until_it_is_d
     await job.next_run()
 
 
+@pytest.mark.parametrize("store", [STORE, None], ids=["same store", "no store"])
+@gossip.sim.test(seeds=1)
+async def test_a_slot_waits_for_a_frozen_worker_unless_that_has_the_same_store(world, store):
+    job = Job(world, 2, store=store)
+    [frozen] = await job.pool.add()
+    job.store = STORE
+    [owner] = await job.pool.add()
+    await asyncio.sleep(2)
+    assert await job.next_run() is owner
+    count = len(job.runs)
+    world.stall(frozen.host, 3)
+    await asyncio.sleep(2.5)
+    assert len(job.runs) - count == (1 if store else 0)
+    await job.next_run()
+    assert is_each_slot_once(job, 2)
+
+
 @pytest.mark.slow
 @gossip.sim.test(seeds=1)
 async def test_a_deploy_that_adds_the_store_and_one_that_removes_it_run_each_slot_once(world):

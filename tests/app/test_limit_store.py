@@ -119,6 +119,19 @@ async def test_the_keys_of_lost_members_wait_until_their_logs_are_read(world):
 
 
 @once
+async def test_a_restart_reads_each_log_once(world):
+    pool = Pool(world, declare)
+    [old] = await pool.add()
+    for _ in range(5):
+        await take(old, 1)
+        await asyncio.sleep(1)
+    await pool.stop(old)
+    stored, before = len(segments()), model_at(STORE).rows_read
+    await start_anew(pool, 1)
+    assert stored <= model_at(STORE).rows_read - before < 2 * stored
+
+
+@once
 async def test_a_deploy_reads_no_rows_and_leaves_no_log_behind(world, monkeypatch):
     pool = Pool(world, declare)
     workers = await pool.add(3)
@@ -261,6 +274,21 @@ async def test_limits_work_while_the_store_fails_and_are_saved_afterwards(world,
     kill_all(pool)
     [new] = await start_anew(pool, 1)
     assert await take(new, 0) == {3}
+
+
+@once
+async def test_the_last_worker_warns_and_waits_for_a_successor_if_it_cannot_save(world, caplog):
+    pool = Pool(world, declare)
+    [old] = await pool.add()
+    model_at(STORE).fail("down", old.name)
+    await take(old, 3)
+    stop = asyncio.create_task(pool.stop(old))
+    await asyncio.sleep(3)
+    assert not stop.done()
+    [new] = await pool.add()
+    await stop
+    assert await take(new, 0) == {2}
+    assert "could not save the latest counts of its limits" in caplog.text
 
 
 @once

@@ -326,3 +326,18 @@ async def test_a_new_caller_evicts_the_oldest_handshake_and_the_others_time_out(
 
     began = world.now
     assert await asyncio.gather(*map(call, range(3))) == [2, 11, 12]
+
+
+@pytest.mark.parametrize("name", ["stranger", "a"], ids=["no member", "another generation"])
+@gossip.sim.test(seeds=1)
+async def test_a_caller_that_gossip_does_not_know_gets_no_answer_and_ends_no_session(world, name):
+    (a, b), opened = await workers(world, "chat", "chat")
+    hello = a.node._links.dialer.hello("b")
+    hello = hello._replace(sender=name, run=hello.run + 1)
+    reader, writer = await asyncio.open_connection(*b.node.address)
+    writer.write(frames.MARK + frames.frame(frames.HELLO, b"", hello.encode()))
+    answer, began = b"", world.now
+    with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+        answer = await reader.read(1000)
+    assert (answer, round(world.now - began)) == (b"", limits.HANDSHAKE_SECONDS)
+    assert opened["b"][1] == [("open", "a")]

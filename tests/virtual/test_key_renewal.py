@@ -98,6 +98,21 @@ async def test_a_member_with_only_the_removed_key_gets_and_delivers_nothing(
 
 
 @gossip.sim.test(seeds=1)
+async def test_a_removed_key_ends_its_connection_also_after_one_with_a_current_key(world):
+    a, b, _ = await pool(world, "abc", key=OLD)
+    for host in a, b:
+        host.node.keyring.add(NEW)
+    b.node.keyring.use(NEW)
+    for name in "bc":
+        await a.node.request(name, b"")
+    current, removed = connections(a)
+    a.node.keyring.use(NEW)
+    a.node.keyring.remove(OLD)
+    await world.until(removed.closed.is_set, within=1)
+    assert connections(a) == [current]
+
+
+@gossip.sim.test(seeds=1)
 async def test_the_connection_of_an_older_release_is_closed_and_dialed_again(world, monkeypatch):
     greet_like_0_4(monkeypatch, "b")
     a, b = await pool(world, "ab", key=OLD, topics=True)

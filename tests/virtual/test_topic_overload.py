@@ -8,6 +8,7 @@ import gossip
 import gossip.sim
 from gossip._link import limits
 
+from .echo_pool import connections
 from .topic_pool import MIB, Log, pool
 
 
@@ -52,3 +53,19 @@ async def test_the_end_of_a_sender_of_large_messages_is_a_gap_unless_it_leaves(
         getattr(world, end)(sender)
     await asyncio.sleep(60)
     assert (len(log.heard), bool(log.gaps)) == (arrived, is_gap)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_slow_reader_that_publishes_keeps_its_connection_and_its_messages(world):
+    (sender, slow), (_, log) = await pool(world, "sender", "slow")
+    (connection,) = connections(slow)
+    connection.pause_reading()
+    data = bytes(limits.PIECE_BYTES // 2)
+    for _ in range(200):
+        sender.node.topic("news").publish(data)
+    await asyncio.sleep(0.5)
+    slow.node.topic("news").publish(b"own")
+    await asyncio.sleep(0.5)
+    connection.resume_reading()
+    await asyncio.sleep(3)
+    assert (log.heard.count(data), log.gaps) == (200, 0)

@@ -192,7 +192,8 @@ def explain(name: str, why: Why, now: float, lost: str = "") -> str:
     if why.called == "connected":
         return "It runs, and TCP reaches it; UDP between it and the others may not."
     for_good = f"If it is gone for good: gossip force-leave {quote(name)}"
-    return f"Its host, or the network to it, is down. If it runs: gossip doctor there. {for_good}"
+    if_up = "If the host is up, run gossip doctor there."
+    return f"Its host, or the network to it, is down. {if_up} {for_good}"
 
 
 def explain_leave(kinds: Sequence[str]) -> str:

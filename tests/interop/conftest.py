@@ -140,6 +140,14 @@ def _coroutine_tests(items: Iterable[pytest.Item]) -> list[pytest.Function]:
     return [item for item in functions if inspect.iscoroutinefunction(item.obj)]
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Puts the coroutine tests last. The event loop stops while any other test runs, but the
+    timeouts of the coroutine tests that have begun do not."""
+    coroutine_tests = set(_coroutine_tests(items))
+    items.sort(key=lambda item: item in coroutine_tests)
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
     if not inspect.iscoroutinefunction(pyfuncitem.obj):

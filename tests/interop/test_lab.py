@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import signal
 
 import pytest
@@ -24,6 +25,14 @@ def test_no_network_is_leased_twice() -> None:
     again = Network()
     again.close()
     assert again.host(1) not in (first.host(1), second.host(1))
+
+
+def test_no_other_test_runs_between_the_tests_that_share_the_event_loop(request) -> None:
+    shares_loop = [
+        item.get_closest_marker("cell") is not None and inspect.iscoroutinefunction(item.obj)
+        for item in request.session.items
+    ]
+    assert shares_loop == sorted(shares_loop)
 
 
 @pytest.mark.cell(1)

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from functools import cache
 
 import pytest
 
@@ -29,6 +30,7 @@ NO_PROMISE = (
 )
 
 
+@cache
 def promises_of(site):
     program = [sys.executable, "-P", surface.__file__]
     environment = os.environ | {"PYTHONPATH": str(site)}

@@ -9,8 +9,9 @@ from types import ModuleType
 
 MOVED = {
     "gossip._app.function": "gossip._app.functions.function",
+    "gossip._app.functions.tracing": "gossip._app.execution.tracing",
     "gossip._app.limit": "gossip._app.rate_limit.limit",
-    "gossip._app.tracing": "gossip._app.functions.tracing",
+    "gossip._app.tracing": "gossip._app.execution.tracing",
     "gossip.catalog.kinds": "gossip.catalog.check_types",
     "gossip.desk.reports": "gossip._admin.reports",
     "gossip.mesh.member": "gossip.mesh.native",

@@ -22,7 +22,7 @@ import redis
 from bench.reports.topic_times import redis_server
 from bench.support import lab
 from bench.support.figures import Figures
-from gossip._app.codec import pack
+from gossip._app.values.codec import pack
 from tests.support.postgres import Postgres
 
 ROUNDS = 9

@@ -11,11 +11,11 @@ from time import monotonic
 from typing import Any, Concatenate, ParamSpec, TypeVar, overload
 
 from gossip._app import limits
-from gossip._app.bridge import Bridge
-from gossip._app.codec import unpack
-from gossip._app.loopback import Loopback
+from gossip._app.execution.bridge import Bridge
+from gossip._app.execution.wrappers import Wrapper
 from gossip._app.messages import Message, Peer
-from gossip._app.wrappers import Wrapper
+from gossip._app.peers.loopback import Loopback
+from gossip._app.values.codec import unpack
 from gossip._io.tasks import forget_outcome, spawn
 from gossip._link.channel import announces
 from gossip._util.text import printable

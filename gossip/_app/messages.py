@@ -11,7 +11,7 @@ import inspect
 from collections.abc import Callable, Sequence
 from typing import Any, Generic, ParamSpec, Protocol, TypeVar
 
-from gossip._app.codec import Codec, annotations_of, pack
+from gossip._app.values.codec import Codec, annotations_of, pack
 from gossip.errors import RequestError, WrongTypeError
 
 P = ParamSpec("P")

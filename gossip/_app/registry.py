@@ -8,10 +8,11 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar
 from weakref import WeakSet
 
-from gossip._app import django_connections, late, limits
+from gossip._app import late, limits
+from gossip._app.execution import django_connections
+from gossip._app.execution.wrappers import Wrapper
 from gossip._app.feature import Feature
 from gossip._app.running import Declarations, RunningApp
-from gossip._app.wrappers import Wrapper
 from gossip._io import fork_safety
 from gossip._io.tasks import spawn
 from gossip._util.validation import name_problem

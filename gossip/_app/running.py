@@ -10,16 +10,16 @@ from typing import Any
 
 from gossip._app import late, limits
 from gossip._app.context import AppContext
+from gossip._app.execution.wrappers import Wrapper
 from gossip._app.feature import Feature
 from gossip._app.messages import Peer
 from gossip._app.metrics import Metrics
-from gossip._app.other_stores import OtherStores
-from gossip._app.other_users import OtherUsers
 from gossip._app.ownership.feature import Ownership
-from gossip._app.rejoin import Rejoin
+from gossip._app.ownership.successor import Successor
+from gossip._app.peers.other_stores import OtherStores
+from gossip._app.peers.other_users import OtherUsers
+from gossip._app.peers.rejoin import Rejoin
 from gossip._app.report import describe_app
-from gossip._app.successor import Successor
-from gossip._app.wrappers import Wrapper
 from gossip._io.tasks import spawn
 from gossip._link import limits as link_limits
 from gossip._link.channel import open_channel

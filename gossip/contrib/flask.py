@@ -21,7 +21,7 @@ import flask
 
 import gossip
 import gossip.blocking
-from gossip._app.wrappers import in_own_context
+from gossip._app.execution.wrappers import in_own_context
 from gossip._util.packages import require
 from gossip.blocking.process_node import registry_of
 from gossip.contrib import _integration

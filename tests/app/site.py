@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 import gossip
 from gossip._app.functions.feature import Calls
 from gossip._app.ownership.feature import Ownership
-from gossip._app.view import Servers
+from gossip._app.ownership.view import Servers
 from gossip._virtual.host import SYSTEM_CONTEXT
 from tests.app.pool import Pool, on
 

@@ -16,8 +16,8 @@ import pytest
 import gossip
 import gossip.sim
 from gossip._app import limits
-from gossip._app.codec import pack
-from gossip._app.view import Servers
+from gossip._app.ownership.view import Servers
+from gossip._app.values.codec import pack
 from tests.app.pool import Pool, on
 from tests.app.site import block_loop
 

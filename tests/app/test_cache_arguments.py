@@ -9,7 +9,7 @@ import pytest
 import gossip
 import gossip.sim
 from gossip._app.cache.keys import Keys
-from gossip._app.codec import Codec
+from gossip._app.values.codec import Codec
 from tests.app.pool import Pool, on
 
 LOCK = threading.Lock()

@@ -15,7 +15,7 @@ import pydantic
 import pytest
 
 import gossip
-from gossip._app.codec import Codec, pack, unpack
+from gossip._app.values.codec import Codec, pack, unpack
 from tests.app.drawn_values import INTS
 from tests.support.fuzz import mutated
 

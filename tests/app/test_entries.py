@@ -13,10 +13,10 @@ import pytest
 import gossip
 import gossip.sim
 from gossip._app import limits
-from gossip._app.codec import Codec, pack
-from gossip._app.functions.entries import Entries, equal_keys
-from gossip._app.functions.entry_type import entry_type
-from gossip._app.functions.parts import Parts
+from gossip._app.entries.entries import Entries, equal_keys
+from gossip._app.entries.entry_type import entry_type
+from gossip._app.entries.parts import Parts
+from gossip._app.values.codec import Codec, pack
 from tests.app.pool import Pool, on
 
 

@@ -15,9 +15,10 @@ from prometheus_client import CollectorRegistry
 import gossip
 import gossip.sim
 from gossip._app import limits
-from gossip._app.codec import pack, unpack
-from gossip._app.functions import feature, tracing
+from gossip._app.execution import tracing
+from gossip._app.functions import feature
 from gossip._app.functions.feature import Calls
+from gossip._app.values.codec import pack, unpack
 from gossip.contrib.prometheus import GossipCollector
 from tests.app.pool import Pool, on
 from tests.support.fuzz import mutated

@@ -13,9 +13,9 @@ import pytest
 import gossip
 import gossip.sim
 from gossip._app.ownership.members import Members
+from gossip._app.ownership.view import seed_of
 from gossip._app.rate_limit import feature as rate_limits
 from gossip._app.rate_limit.takes import Takes
-from gossip._app.view import seed_of
 from tests.app.limit_history import History, faults, settled
 from tests.app.pool import SEEDS, Pool, assert_caught, on
 

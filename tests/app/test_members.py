@@ -6,9 +6,9 @@ import pytest
 
 import gossip
 from gossip._app import limits
-from gossip._app.codec import pack, unpack
 from gossip._app.ownership.members import Members
-from gossip._app.view import Role
+from gossip._app.ownership.view import Role
+from gossip._app.values.codec import pack, unpack
 
 GROUPS = (("f",),)
 ACTIVE = Role(7, 1, "active", GROUPS)

@@ -30,7 +30,7 @@ def kinds(monkeypatch):
 
     def record(self, peer, id, data):
         if peer is not self.local:
-            kinds.add(gossip._app.codec.unpack(data)[0])
+            kinds.add(gossip._app.values.codec.unpack(data)[0])
         dispatch(self, peer, id, data)
 
     monkeypatch.setattr(RunningApp, "_on_hello", without_protocol)

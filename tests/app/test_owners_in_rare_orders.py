@@ -7,11 +7,11 @@ import pytest
 
 import gossip
 from gossip._app import limits
-from gossip._app.functions.receivers import Receivers
+from gossip._app.entries.receivers import Receivers
 from gossip._app.ownership import majority
 from gossip._app.ownership.feature import Ownership
 from gossip._app.ownership.members import Members
-from gossip._app.view import Servers
+from gossip._app.ownership.view import Servers
 from tests.app.pool import Pool, assert_caught, on, story_test
 from tests.app.site import KEYS, LIMIT, Site, block_loop, cut, never_at
 

@@ -9,8 +9,8 @@ import pytest
 import gossip
 import gossip.sim
 from gossip._app import limits
-from gossip._app.codec import pack
 from gossip._app.presence.feature import Presences, _decode
+from gossip._app.values.codec import pack
 from tests.app.pool import Pool, on
 
 

@@ -12,11 +12,11 @@ import pytest
 
 import gossip
 import gossip.sim
-from gossip._app import view
-from gossip._app.functions import executor, handover
+from gossip._app.entries import handover
+from gossip._app.functions import executor
 from gossip._app.functions import feature as calls
 from gossip._app.ownership import feature as ownership
-from gossip._app.ownership import members, waits
+from gossip._app.ownership import members, view, waits
 from tests.app.pool import SEEDS, Pool, assert_caught, on
 
 KEYS = [f"room{number}" for number in range(8)]

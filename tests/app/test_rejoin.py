@@ -7,7 +7,7 @@ import pytest
 
 import gossip.sim
 from gossip._app import limits
-from gossip._app.rejoin import Rejoin
+from gossip._app.peers.rejoin import Rejoin
 
 
 def rejoin_with_log(*, connected="", running="abc"):

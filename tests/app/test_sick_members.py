@@ -11,10 +11,9 @@ from functools import partial
 
 import pytest
 
-from gossip._app import view
-from gossip._app.functions import handover
+from gossip._app.entries import handover
 from gossip._app.messages import Peer
-from gossip._app.ownership import asks, feature, members, vouches, waits
+from gossip._app.ownership import asks, feature, members, view, vouches, waits
 from tests.app.pool import assert_caught, on, story_test
 from tests.app.site import KEYS, LIMIT, VERSIONS, Site, block_loop, cut, never_at
 

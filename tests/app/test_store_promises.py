@@ -11,7 +11,7 @@ import pytest
 
 import gossip
 import gossip.sim
-from gossip._app.functions.stored import cache, dicts, storeless
+from gossip._app.entries.stored import cache, dicts, storeless
 from gossip._store.model import model_at
 from gossip._store.rows import StoreError
 from gossip._store.store import Store

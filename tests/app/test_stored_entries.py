@@ -15,11 +15,11 @@ import pytest
 import gossip
 import gossip.sim
 from gossip._app import limits
-from gossip._app.codec import pack, unpack
-from gossip._app.functions.stored import storeless
-from gossip._app.functions.stored.loader import Loader
-from gossip._app.functions.stored.stored_dict import _for_each
-from gossip._app.gunicorn import Siblings
+from gossip._app.entries.stored import storeless
+from gossip._app.entries.stored.loader import Loader
+from gossip._app.entries.stored.stored_dict import _for_each
+from gossip._app.ownership.gunicorn import Siblings
+from gossip._app.values.codec import pack, unpack
 from gossip._store.location import full_space
 from gossip._store.model import model_at
 from gossip._store.store import Store

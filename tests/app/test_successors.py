@@ -11,8 +11,8 @@ from types import SimpleNamespace
 import pytest
 
 import gossip.sim
-from gossip._app import gunicorn
-from gossip._app.gunicorn import Siblings
+from gossip._app.ownership import gunicorn
+from gossip._app.ownership.gunicorn import Siblings
 from tests.app.pool import Pool, on
 
 

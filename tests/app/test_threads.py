@@ -14,8 +14,8 @@ import pytest
 import gossip
 import gossip.blocking
 from gossip._app import limits
+from gossip._app.execution.wrappers import in_own_context
 from gossip._app.late import call_on_loop
-from gossip._app.wrappers import in_own_context
 from tests.support.waiting import SECONDS_MAX
 
 pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("gossip_isolated")]

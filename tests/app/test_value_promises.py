@@ -6,7 +6,7 @@ import pytest
 
 import gossip
 import gossip.sim
-from gossip._app.codec import Codec
+from gossip._app.values.codec import Codec
 from tests.app.drawn_values import Shapes, exactly
 from tests.app.pool import SEEDS, Pool, on
 from tests.support.fuzz import mutated

@@ -21,9 +21,9 @@ from pydantic_core import core_schema
 
 import gossip
 import gossip.sim
-from gossip._app.codec import Codec
 from gossip._app.values.annotations import Late
 from gossip._app.values.arms import Arms
+from gossip._app.values.codec import Codec
 from tests.app.drawn_values import Page, exactly
 
 if TYPE_CHECKING:

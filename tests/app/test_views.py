@@ -7,9 +7,9 @@ import pytest
 from gossip._app import limits
 from gossip._app.ownership import majority
 from gossip._app.ownership.members import Member, digest_of
+from gossip._app.ownership.view import Role, Servers, View, tiers
 from gossip._app.ownership.vouches import Vouches
 from gossip._app.ownership.waits import Waits
-from gossip._app.view import Role, Servers, View, tiers
 
 ONE, TWO, THREE = (("f",),), (("f", "g"),), (("f", "g", "h"),)
 OTHER = (("x",),)

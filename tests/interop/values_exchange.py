@@ -9,8 +9,8 @@ import logging
 import sys
 
 from gossip._app import limits
-from gossip._app.codec import Codec
 from gossip._app.values.annotations import Late
+from gossip._app.values.codec import Codec
 from tests.app.drawn_values import Shapes, exactly
 from tests.interop.lab.releases import FOURTH, RELEASED
 

@@ -109,7 +109,7 @@ EXCEPTIONS: Mapping[str, tuple[str, str]] = {
     ),
     "the integrations start several apps together, and wrap the code that they run": (
         "contrib/fastapi.py contrib/flask.py contrib/django/_setup.py",
-        "_app.registry _app.wrappers",
+        "_app.registry _app.execution.wrappers",
     ),
     "`gossip store` opens a store without a node": ("cli/store.py", "_store"),
     "a restore compares checksums with other members by an internal query": (

@@ -16,7 +16,7 @@ from inspect import Parameter
 from typing import Any
 
 from gossip._app import limits
-from gossip._app.codec import Codec, annotations_of
+from gossip._app.values.codec import Codec, annotations_of
 from gossip.errors import ArgumentError, WrongTypeError
 
 _SEVERAL = object()

@@ -22,16 +22,17 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
-from gossip._app import limits, wrappers
+from gossip._app import limits
 from gossip._app.cache.recursion import loading
 from gossip._app.cache.spec import CacheSpec
 from gossip._app.cache.store import Entry, Store
-from gossip._app.codec import Codec
 from gossip._app.context import AppContext
+from gossip._app.execution import wrappers
+from gossip._app.execution.thread_limit import ThreadLimit
+from gossip._app.execution.threads import Threads
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
-from gossip._app.thread_limit import ThreadLimit
-from gossip._app.threads import Threads
+from gossip._app.values.codec import Codec
 from gossip.errors import RemoteError, RequestError, TimeoutExpired, WrongTypeError
 
 _log = logging.getLogger("gossip")

@@ -13,7 +13,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 
 from gossip._app.cache.spec import CacheSpec
-from gossip._app.wrappers import inherited
+from gossip._app.execution.wrappers import inherited
 from gossip.errors import StateError
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from gossip._app.cache.keys import Keys
-from gossip._app.codec import Codec, annotations_of
+from gossip._app.values.codec import Codec, annotations_of
 from gossip.config import HOUR
 from gossip.errors import ArgumentError, WrongTypeError
 

@@ -9,9 +9,9 @@ from weakref import WeakKeyDictionary
 
 from gossip._app import limits
 from gossip._app.context import AppContext
+from gossip._app.entries.group import Group
+from gossip._app.entries.handover import Handover
 from gossip._app.functions.call_queue import CallQueue
-from gossip._app.functions.group import Group
-from gossip._app.functions.handover import Handover
 from gossip._app.functions.responses import MOVED, REFUSED, not_now
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer

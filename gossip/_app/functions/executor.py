@@ -22,14 +22,14 @@ from functools import partial
 from time import monotonic, perf_counter
 from typing import Any, TypeAlias
 
-from gossip._app import limits, wrappers
-from gossip._app.codec import Codec, pack, unpack
+from gossip._app import limits
 from gossip._app.context import AppContext
-from gossip._app.functions import tracing
+from gossip._app.entries.group import Group
+from gossip._app.entries.handover import Handover
+from gossip._app.execution import tracing, wrappers
+from gossip._app.execution.threads import Threads
 from gossip._app.functions.admission import Admission, Served
 from gossip._app.functions.deadlines import Deadlines
-from gossip._app.functions.group import Group
-from gossip._app.functions.handover import Handover
 from gossip._app.functions.responses import (
     DECLARED,
     EXPIRED,
@@ -44,8 +44,8 @@ from gossip._app.functions.responses import (
 )
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
-from gossip._app.threads import Threads
-from gossip._app.view import key_bytes
+from gossip._app.ownership.view import key_bytes
+from gossip._app.values.codec import Codec, pack, unpack
 from gossip.errors import ArgumentError, RequestError, UnavailableError, WrongTypeError
 
 _log = logging.getLogger("gossip")

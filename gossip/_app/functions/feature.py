@@ -15,19 +15,20 @@ from time import monotonic
 from typing import Any, NamedTuple
 
 from gossip._app import limits
-from gossip._app.codec import Codec
 from gossip._app.context import AppContext
+from gossip._app.entries.group import Group
+from gossip._app.execution import tracing
 from gossip._app.feature import Feature
-from gossip._app.functions import responses, tracing
+from gossip._app.functions import responses
 from gossip._app.functions.admission import Served
 from gossip._app.functions.callee import Callee
 from gossip._app.functions.executor import CHAIN, Executor, held_by_callers
-from gossip._app.functions.group import Group
 from gossip._app.functions.responses import MOVED, NOT_NOW, REFUSED
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
 from gossip._app.metrics import Description, Histogram, Metrics
-from gossip._app.view import key_bytes
+from gossip._app.ownership.view import key_bytes
+from gossip._app.values.codec import Codec
 from gossip.errors import (
     GossipError,
     RequestError,

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable
 from functools import cached_property, partial
 from typing import Any, Generic, ParamSpec, TypeAlias, TypeVar
 
-from gossip._app.bridge import Bridge
+from gossip._app.execution.bridge import Bridge
 from gossip._app.functions.feature import Calls
 from gossip._app.functions.spec import FunctionSpec
+from gossip._app.ownership.view import key_bytes
 from gossip._app.registry import Registry
-from gossip._app.view import key_bytes
 from gossip._util.docstrings import documented_by
 from gossip._util.validation import checked_name
 from gossip.errors import GossipError

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from types import MemberDescriptorType
 from typing import Any, TypeAlias
 
-from gossip._app.codec import Codec
+from gossip._app.values.codec import Codec
 from gossip.errors import ArgumentError, GossipError, WrongTypeError
 
 Classes: TypeAlias = type[Exception] | Iterable[type[Exception]]

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from typing import Any
 
 from gossip._app import limits
-from gossip._app.functions.entry_type import entry_type
+from gossip._app.entries.entry_type import entry_type
 from gossip._app.functions.raises import Classes, Raises
-from gossip._app.signature import Signature
+from gossip._app.values.signature import Signature
 from gossip.config import HOUR
 from gossip.errors import ArgumentError, WrongTypeError
 

@@ -17,12 +17,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from gossip._app import limits
-from gossip._app.codec import Codec
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
 from gossip._app.jobs.runner import Runner
 from gossip._app.jobs.slots import Ranges, Slots
 from gossip._app.jobs.spec import Group
+from gossip._app.values.codec import Codec
 from gossip._io.tasks import spawn
 from gossip.errors import ArgumentError, ClosedError, GossipError, RequestError, WrongTypeError
 

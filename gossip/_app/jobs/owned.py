@@ -29,7 +29,7 @@ from gossip._app.jobs.schedule import now
 from gossip._app.jobs.slots import Ranges, Slots, check_slot
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
-from gossip._app.view import key_bytes
+from gossip._app.ownership.view import key_bytes
 
 if TYPE_CHECKING:
     from gossip._app.jobs.stored import StoredJobs

@@ -10,14 +10,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from gossip._app import limits, wrappers
+from gossip._app import limits
 from gossip._app.context import AppContext
+from gossip._app.execution import wrappers
+from gossip._app.execution.threads import Threads
 from gossip._app.jobs.history import OK, History, Run
 from gossip._app.jobs.schedule import now
 from gossip._app.jobs.slots import Slots
 from gossip._app.jobs.spec import JobSpec
 from gossip._app.metrics import Histogram, Metrics
-from gossip._app.threads import Threads
 
 _log = logging.getLogger("gossip")
 

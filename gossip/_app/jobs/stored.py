@@ -11,13 +11,13 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gossip._app import limits
-from gossip._app.codec import Codec
 from gossip._app.context import AppContext
 from gossip._app.jobs.history import History
 from gossip._app.jobs.runner import Runner
 from gossip._app.jobs.schedule import now
 from gossip._app.jobs.slots import Ranges, Slots
-from gossip._app.view import key_bytes
+from gossip._app.ownership.view import key_bytes
+from gossip._app.values.codec import Codec
 from gossip._store.rows import Conflict, StoreError
 from gossip._store.store import Store
 from gossip.errors import WrongTypeError

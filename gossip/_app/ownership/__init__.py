@@ -3,10 +3,12 @@
 docs/internals/protocol/app.md specifies the protocol, and says why it is safe.
 
 * `feature.py` has `Ownership`, which features use.
+* `view.py` ranks the members for a key.
 * `members.py` knows the other members, `status.py` has what they tell each other, and
   `announcer.py` sends that.
 * `waits.py` says which member a key waits for, and `vouches.py` which ones it can skip.
 * `releases.py` gives up keys, and `asks.py` gets one key before the others.
 * `prober.py` and `majority.py` drop a member that hangs.
-* `legacy.py` serves members of release 0.4.0.
+* `successor.py` and `gunicorn.py` delay the stop of the last member.
+* `legacy.py` serves members of version 0.4.0.
 """

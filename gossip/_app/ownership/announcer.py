@@ -8,8 +8,8 @@ from gossip._app.messages import Message, Peer
 from gossip._app.ownership.legacy import Legacy
 from gossip._app.ownership.members import Member, Members
 from gossip._app.ownership.status import Fields, Status
+from gossip._app.ownership.view import Role
 from gossip._app.ownership.vouches import Vouches
-from gossip._app.view import Role
 
 
 class Announcer:

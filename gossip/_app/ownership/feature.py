@@ -36,9 +36,9 @@ from gossip._app.ownership.members import Member, Members, digest_of
 from gossip._app.ownership.prober import Prober
 from gossip._app.ownership.releases import Release, Releases
 from gossip._app.ownership.status import HELD, ROLE, SUSPECTS, Fields, Status, decode_role
+from gossip._app.ownership.view import Phase, Role, View, merged_group
 from gossip._app.ownership.vouches import Vouches
 from gossip._app.ownership.waits import Waits
-from gossip._app.view import Phase, Role, View, merged_group
 from gossip.errors import ClosedError
 
 

@@ -16,11 +16,11 @@ from typing import NamedTuple
 from xxhash import xxh3_64_intdigest
 
 from gossip._app import limits
-from gossip._app.codec import Codec, pack, unpack
 from gossip._app.context import AppContext
 from gossip._app.messages import Peer
 from gossip._app.ownership.status import Status
-from gossip._app.view import Groups, Phase, Role
+from gossip._app.ownership.view import Groups, Phase, Role
+from gossip._app.values.codec import Codec, pack, unpack
 from gossip.errors import WrongTypeError
 
 

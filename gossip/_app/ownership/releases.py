@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 
 from gossip._app.context import AppContext
 from gossip._app.ownership.members import Member
-from gossip._app.view import View
+from gossip._app.ownership.view import View
 
 Release: TypeAlias = Callable[[list[str]], Coroutine[Any, Any, None]]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
-from gossip._app.codec import Codec
-from gossip._app.view import Role
+from gossip._app.ownership.view import Role
+from gossip._app.values.codec import Codec
 
 ROLE = Codec(Role, "the role of a member")
 HELD = Codec(list[tuple[str, bytes]], "the held keys of a member")

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from gossip._app import limits
-from gossip._app.codec import Codec
+from gossip._app.values.codec import Codec
 
 
 class Voucher(NamedTuple):

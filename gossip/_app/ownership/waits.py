@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from gossip._app.ownership.members import Member
+from gossip._app.ownership.view import Groups, Tiers, View, tiers, weight
 from gossip._app.ownership.vouches import Voucher, Vouches
-from gossip._app.view import Groups, Tiers, View, tiers, weight
 
 
 @dataclass(eq=False)

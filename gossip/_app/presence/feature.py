@@ -18,12 +18,12 @@ from contextlib import suppress
 from typing import TypeAlias
 
 from gossip._app import limits
-from gossip._app.codec import pack, unpack
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
 from gossip._app.messages import Peer
 from gossip._app.metrics import Metrics
 from gossip._app.presence.table import Table
+from gossip._app.values.codec import pack, unpack
 from gossip.errors import ArgumentError, NoRoomError, RequestError, TimeoutExpired, WrongTypeError
 
 Row: TypeAlias = tuple[str, str, str, bytes]

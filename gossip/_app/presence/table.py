@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
-from gossip._app.codec import pack, unpack
+from gossip._app.values.codec import pack, unpack
 
 _NO_META = pack(None)
 

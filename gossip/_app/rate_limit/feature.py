@@ -25,9 +25,9 @@ from gossip._app.feature import Feature
 from gossip._app.messages import Peer
 from gossip._app.metrics import Description, Metrics
 from gossip._app.ownership.feature import Ownership
+from gossip._app.ownership.view import seed_of
 from gossip._app.rate_limit.takes import Key, Rate, TakeCounts, Takes
 from gossip._app.rate_limit.transfer import send_rows
-from gossip._app.view import seed_of
 from gossip._core_events import packed
 from gossip._native.limiter import Limiter, hash_key
 from gossip.errors import RequestError, TimeoutExpired

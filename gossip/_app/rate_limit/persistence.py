@@ -16,15 +16,15 @@ from time import monotonic_ns
 from typing import Any
 
 from gossip._app import limits
-from gossip._app.codec import Codec
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
 from gossip._app.ownership.members import Member
+from gossip._app.ownership.view import Servers
 from gossip._app.rate_limit.log import Logs
 from gossip._app.rate_limit.transfer import send_rows
-from gossip._app.view import Servers
+from gossip._app.values.codec import Codec
 from gossip._native.limiter import Limiter
 from gossip._store.rows import StoreError
 from gossip._store.store import Store

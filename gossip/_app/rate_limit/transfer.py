@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from time import monotonic_ns
 
 from gossip._app.messages import Message, Peer
-from gossip._app.view import View, seed_of
+from gossip._app.ownership.view import View, seed_of
 from gossip._native.limiter import Limiter
 
 

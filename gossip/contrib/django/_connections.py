@@ -1,6 +1,6 @@
 """The database connections of functions, loads and jobs.
 
-Those of a plain function are renewed also without the integration (`_app/django_connections.py`).
+Those of a plain function are renewed also without the integration (`_app/execution/django_connections.py`).
 This adds async functions, and the transaction of a running test.
 """
 

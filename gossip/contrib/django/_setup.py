@@ -14,7 +14,7 @@ from django.db.backends.signals import connection_created
 from django.urls import get_resolver
 
 from gossip._app import registry
-from gossip._app.wrappers import in_own_context
+from gossip._app.execution.wrappers import in_own_context
 from gossip.contrib import _integration
 from gossip.contrib._integration import node
 from gossip.contrib.django import _connections

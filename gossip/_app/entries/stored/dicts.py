@@ -13,12 +13,12 @@ from functools import partial
 
 from gossip._app import limits
 from gossip._app.context import AppContext
-from gossip._app.functions.group import Group, group_with
-from gossip._app.functions.parts import Parts
-from gossip._app.functions.stored import roles
-from gossip._app.functions.stored.spaces import Spaces
-from gossip._app.functions.stored.stored_dict import StoredDict, select
-from gossip._app.functions.stored.storeless import by_key
+from gossip._app.entries.group import Group, group_with
+from gossip._app.entries.parts import Parts
+from gossip._app.entries.stored import roles
+from gossip._app.entries.stored.spaces import Spaces
+from gossip._app.entries.stored.stored_dict import StoredDict, select
+from gossip._app.entries.stored.storeless import by_key
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
 from gossip._store.rows import StoreError

@@ -7,7 +7,7 @@ So all keys move to the first member with a store, and move back only when the l
 
 from __future__ import annotations
 
-from gossip._app.view import View
+from gossip._app.ownership.view import View
 
 _STORED = " stored in "
 

@@ -15,9 +15,9 @@ from typing import NamedTuple
 from xxhash import xxh3_64_intdigest
 
 from gossip._app import limits
-from gossip._app.codec import pack, too_large, unpack
 from gossip._app.context import AppContext
-from gossip._app.functions.entries import Entries, equal_keys, own_key
+from gossip._app.entries.entries import Entries, equal_keys, own_key
+from gossip._app.values.codec import pack, too_large, unpack
 from gossip._store.rows import Conflict, Row, StoreError
 from gossip._store.store import Store
 from gossip.errors import ArgumentError, WrongTypeError

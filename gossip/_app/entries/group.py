@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from gossip._app.context import AppContext
-from gossip._app.functions.entries import Entries
-from gossip._app.functions.expiry import Expiry
-from gossip._app.functions.gate import Gate
+from gossip._app.entries.entries import Entries
+from gossip._app.entries.expiry import Expiry
+from gossip._app.entries.gate import Gate
 from gossip._app.functions.spec import FunctionSpec
 
 

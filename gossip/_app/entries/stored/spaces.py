@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from urllib.parse import quote
 
-from gossip._app.view import key_bytes
+from gossip._app.ownership.view import key_bytes
 from gossip._store.rows import Conflict, Row
 from gossip._store.store import Store
 

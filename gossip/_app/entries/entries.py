@@ -16,9 +16,9 @@ from typing import Any
 from uuid import UUID
 
 from gossip._app import limits
-from gossip._app.codec import Codec, first_scalar
 from gossip._app.context import AppContext
-from gossip._app.view import key_bytes
+from gossip._app.ownership.view import key_bytes
+from gossip._app.values.codec import Codec, first_scalar
 from gossip.errors import ArgumentError
 
 _MISSING = object()

@@ -15,8 +15,8 @@ from types import GenericAlias, ModuleType
 from typing import Any, NamedTuple, get_args, get_origin
 
 from gossip._app import limits
-from gossip._app.codec import Codec
 from gossip._app.values.annotations import Late, evaluate, own_annotations, substitute, unwrap
+from gossip._app.values.codec import Codec
 from gossip.errors import WrongTypeError
 
 _log = logging.getLogger("gossip")

@@ -23,17 +23,17 @@ from typing import TYPE_CHECKING, Any
 
 from gossip._app import limits
 from gossip._app.context import AppContext
-from gossip._app.functions.entries import equal_keys
-from gossip._app.functions.group import Group, group_with
-from gossip._app.functions.parts import Parts
-from gossip._app.functions.receivers import Receivers
+from gossip._app.entries.entries import equal_keys
+from gossip._app.entries.group import Group, group_with
+from gossip._app.entries.parts import Parts
+from gossip._app.entries.receivers import Receivers
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
-from gossip._app.view import key_bytes
+from gossip._app.ownership.view import key_bytes
 from gossip.errors import ArgumentError, RequestError, TimeoutExpired
 
 if TYPE_CHECKING:
-    from gossip._app.functions.stored.dicts import StoredDicts
+    from gossip._app.entries.stored.dicts import StoredDicts
 
 
 @dataclass(eq=False)
@@ -59,7 +59,7 @@ class Handover:
         self._app, self._groups = app, {each.names[0]: each for each in groups}
         self.stored: StoredDicts | None = None
         if app.store is not None:
-            from gossip._app.functions.stored.dicts import StoredDicts
+            from gossip._app.entries.stored.dicts import StoredDicts
 
             self.stored = StoredDicts(app, app.store, groups)
         on_batch = self._on_batch if self.stored is None else self._on_batch_for_store

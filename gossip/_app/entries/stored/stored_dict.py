@@ -12,16 +12,16 @@ from typing import Any
 
 from gossip._app import limits
 from gossip._app.context import AppContext
-from gossip._app.functions.expiry import sweep_pause
-from gossip._app.functions.group import Group
-from gossip._app.functions.stored import roles
-from gossip._app.functions.stored.cache import Cache
-from gossip._app.functions.stored.loader import Loader
-from gossip._app.functions.stored.spaces import Spaces
-from gossip._app.functions.stored.storeless import Storeless
+from gossip._app.entries.expiry import sweep_pause
+from gossip._app.entries.group import Group
+from gossip._app.entries.stored import roles
+from gossip._app.entries.stored.cache import Cache
+from gossip._app.entries.stored.loader import Loader
+from gossip._app.entries.stored.spaces import Spaces
+from gossip._app.entries.stored.storeless import Storeless
 from gossip._app.metrics import Metrics
 from gossip._app.ownership.feature import Ownership
-from gossip._app.view import Servers
+from gossip._app.ownership.view import Servers
 from gossip._store.rows import StoreError
 from gossip._store.store import Store
 from gossip.errors import RequestError, UnavailableError

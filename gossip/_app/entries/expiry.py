@@ -10,8 +10,8 @@ from collections.abc import Collection, Container, Iterable, Sequence
 
 from gossip._app import limits
 from gossip._app.context import AppContext
-from gossip._app.functions.entries import Entries
-from gossip._app.view import key_bytes
+from gossip._app.entries.entries import Entries
+from gossip._app.ownership.view import key_bytes
 
 
 def sweep_pause(expire_after: float, entries: int) -> float:

@@ -7,10 +7,10 @@ import asyncio
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from gossip._app import limits
-from gossip._app.codec import unpack
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
 from gossip._app.messages import Message, Peer
+from gossip._app.values.codec import unpack
 from gossip.errors import RequestError, WrongTypeError
 
 P = ParamSpec("P")

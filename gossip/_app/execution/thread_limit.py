@@ -19,7 +19,7 @@ from contextlib import asynccontextmanager
 from contextvars import ContextVar
 
 from gossip._app import limits
-from gossip._app.wrappers import inherited
+from gossip._app.execution.wrappers import inherited
 from gossip.errors import TimeoutExpired
 
 

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Generic, TypeVar
 
 from gossip._app import limits
-from gossip._app.thread_limit import turns
+from gossip._app.execution.thread_limit import turns
 from gossip._runtime.drivers.loop_thread import in_handler, require_may_block
 from gossip.errors import ClosedError, ForkedError, WrongLoopError
 

@@ -13,9 +13,9 @@ from contextlib import suppress
 
 from gossip._app import limits
 from gossip._app.context import AppContext
-from gossip._app.functions.stored.cache import ABSENT, Cache, Unreadable
+from gossip._app.entries.stored.cache import ABSENT, Cache, Unreadable
 from gossip._app.ownership.feature import Ownership
-from gossip._app.view import Phase
+from gossip._app.ownership.view import Phase
 
 
 class Loader:

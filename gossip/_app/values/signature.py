@@ -8,7 +8,7 @@ from inspect import Parameter
 from typing import Any
 
 from gossip._app import limits
-from gossip._app.codec import Codec, annotations_of, too_large
+from gossip._app.values.codec import Codec, annotations_of, too_large
 from gossip._native.values import Arguments
 from gossip.errors import WrongTypeError
 

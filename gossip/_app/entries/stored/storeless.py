@@ -12,9 +12,9 @@ from contextlib import suppress
 from typing import TypeAlias
 
 from gossip._app import limits
-from gossip._app.codec import first_scalar, pack
-from gossip._app.functions.stored.cache import RETURNED, Cache, pairs_of
-from gossip._app.view import key_bytes
+from gossip._app.entries.stored.cache import RETURNED, Cache, pairs_of
+from gossip._app.ownership.view import key_bytes
+from gossip._app.values.codec import first_scalar, pack
 from gossip._store.limits import ROW_VALUE_BYTES_MAX
 from gossip._store.rows import Conflict, Row, StoreError
 from gossip.errors import ArgumentError

@@ -12,8 +12,9 @@ from contextlib import suppress
 from functools import cache
 from typing import Any, TypeVar
 
-from gossip._app import limits, wrappers
+from gossip._app import limits
 from gossip._app.context import AppContext
+from gossip._app.execution import wrappers
 from gossip._io import gevent_compat
 from gossip._io.thread_pool import DaemonThreadPool
 from gossip._io.virtual_loop_marker import VirtualTimeLoop

@@ -13,7 +13,7 @@ from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from typing import Any, TypeAlias, TypeVar
 
-from gossip._app.functions import tracing
+from gossip._app.execution import tracing
 
 R = TypeVar("R")
 

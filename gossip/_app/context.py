@@ -14,12 +14,13 @@ from gossip._app import limits
 from gossip._app.execution.bridge import Bridge
 from gossip._app.execution.wrappers import Wrapper
 from gossip._app.messages import Message, Peer
+from gossip._app.peers.health import Health
 from gossip._app.peers.loopback import Loopback
 from gossip._app.values.codec import unpack
 from gossip._io.tasks import forget_outcome, spawn
 from gossip._link.channel import announces
 from gossip._util.text import printable
-from gossip.errors import ClosedError, RequestError, TimeoutExpired, WrongTypeError
+from gossip.errors import ClosedError, WrongTypeError
 from gossip.members import encode_name
 from gossip.node import Node
 
@@ -36,6 +37,7 @@ class AppContext:
         name: the name of the app.
         serve: False in a process that only calls others, and owns no keys.
         bridge: takes calls of other threads and event loops to the node's loop.
+        health: knows whether peers answer.
         wrappers: the decorators of integrations, for the user's code.
         store: the node's store, if it has one and the app serves; else None.
         local: the local member as a peer.
@@ -67,7 +69,7 @@ class AppContext:
         self._messages: dict[str, Message[..., Any]] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._responders: dict[tuple[Peer, int], asyncio.Task[None]] = {}
-        self.ping = self.message("ping", self._on_ping)
+        self.health = Health(self)
 
     # Messages.
 
@@ -133,22 +135,11 @@ class AppContext:
             self.warn(f"discards a message of {peer.name}: {error}")
 
     async def flush(self) -> None:
-        """Pings each peer and waits for its response. Sessions keep their order, so the peer has
-        then read all earlier messages of this member, and its own earlier messages have arrived
-        here.
-
-        Skips silent peers, and gives up after a few seconds.
-        """
-
-        async def ping(peer: Peer) -> None:
-            with suppress(RequestError, TimeoutExpired):
-                await self.ping.request(peer, limits.FLUSH_SECONDS)
-
-        peers = [self.local, *self.peers.values()]
-        await asyncio.gather(*(ping(peer) for peer in peers if peer.name not in self.silent))
-
-    def _on_ping(self, peer: Peer) -> None:
-        pass
+        """Waits until each peer has read all earlier messages; see `Health.answered`. Skips silent
+        peers, and gives up after a few seconds."""
+        peers = self.local, *self.peers.values()
+        pinged = [peer for peer in peers if peer.name not in self.silent]
+        await self.health.all_answered(pinged, limits.FLUSH_SECONDS)
 
     # Tasks and waiting.
 

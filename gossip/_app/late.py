@@ -16,8 +16,7 @@ from typing import Any
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
-from gossip._app.messages import Peer
-from gossip.errors import RequestError, StateError, TimeoutExpired
+from gossip.errors import StateError
 
 
 def require_possible(
@@ -51,15 +50,3 @@ def call_on_loop(app: AppContext, add: Callable[[], None]) -> None:
         app.loop.call_soon_threadsafe(add_and_wake)
         if not done.acquire(timeout=limits.DRAIN_SECONDS):
             app.warn("cannot use a new declaration yet, because its event loop is blocked")
-
-
-async def until_read(app: AppContext, peers: list[Peer]) -> None:
-    """Unlike `AppContext.flush`, this waits for a peer as long as its session lasts."""
-
-    async def ping(peer: Peer) -> None:
-        while app.peers.get(peer.name) is peer:
-            with suppress(RequestError, TimeoutExpired):
-                return await app.ping.request(peer, limits.FLUSH_SECONDS)
-            await asyncio.sleep(limits.RECHECK_SECONDS)
-
-    await asyncio.gather(*map(ping, peers))

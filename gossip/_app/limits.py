@@ -88,9 +88,11 @@ DROPPED_LOADS_MAX: Final = 8
 many such loads of one key may still run, so that one key cannot take all threads of its cache."""
 
 CACHE_OWNER_SECONDS: Final = 1.0
-CACHE_PING_SECONDS: Final = 60.0
 """How long the owner of a cache's key may leave a ping unanswered before other members load its
-keys themselves, and after how long they try that owner again."""
+keys themselves."""
+
+PING_SECONDS: Final = 60.0
+"""After how long an unanswered ping is repeated."""
 
 SWEEP_SECONDS: Final = 2.0
 """How often a cache frees its expired values."""

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
 
-from gossip._app import late, limits
+from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.execution.wrappers import Wrapper
 from gossip._app.feature import Feature
@@ -110,7 +110,7 @@ class RunningApp:
     async def _start_late(self, features: list[Feature[Any]]) -> None:
         app = self.context
         try:
-            await late.until_read(app, [*app.peers.values()])
+            await app.health.all_answered([*app.peers.values()])
             await app.until(lambda: self._started)
             for member in app.node.members():
                 for feature in features:

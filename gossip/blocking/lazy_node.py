@@ -19,6 +19,7 @@ from typing import Any, Generic, TypeAlias, TypeVar
 from weakref import WeakSet
 
 from gossip._io import gevent_compat
+from gossip._io.loop_call import LoopCall
 from gossip._io.tasks import spawn
 from gossip._io.virtual_loop_marker import VirtualTimeLoop
 from gossip.blocking.node import Node
@@ -54,14 +55,8 @@ class StartedNode(Generic[State]):
         if asyncio.get_running_loop() is self._driver.loop:
             return await work(*arguments)
         self._driver.require_open()
-        outcome = asyncio.run_coroutine_threadsafe(work(*arguments), self._driver.loop)
-        try:
-            return await asyncio.wrap_future(outcome)
-        except asyncio.CancelledError:
-            task = asyncio.current_task()
-            if task is None or task.cancelling():
-                raise
-            raise ClosedError("the node was closed while this call waited") from None
+        call: LoopCall[T] = LoopCall(self._driver.loop)
+        return await call.run(partial(work, *arguments))
 
     def wait(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: object) -> T:
         """Like `call`, but blocks. Unlike a blocking node, it may be used on an event loop."""
@@ -76,7 +71,8 @@ class StartedNode(Generic[State]):
         if asyncio._get_running_loop() is self._driver.loop:
             raise WrongLoopError(_WAITS_FOR_ITSELF)
         self._driver.require_open()
-        return asyncio.run_coroutine_threadsafe(run(), self._driver.loop).result()
+        call: LoopCall[T] = LoopCall(self._driver.loop)
+        return call.block(call.begin, run)
 
     def soon(self, function: Callable[..., object], *arguments: object) -> None:
         """Calls a function on the node's loop, unless that loop has ended."""

@@ -67,8 +67,8 @@ async def recovery(pool):
         await asyncio.sleep(1)
         # A connection that has survived a partition may still wait for TCP to retransmit.
         pings = [
-            on(worker, worker.app._features._run.context.ping.request(peer, 60))
+            on(worker, worker.app._features._run.context.health.answered(peer, 60))
             for worker, peers in zip(pool.workers.values(), before, strict=True)
             for peer in peers.values()
         ]
-        await asyncio.gather(*pings, return_exceptions=True)
+        await asyncio.gather(*pings)

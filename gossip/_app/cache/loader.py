@@ -14,11 +14,9 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
-import math
 import time
 from collections import defaultdict
 from collections.abc import Mapping
-from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -62,7 +60,6 @@ class Loader:
         self._app, self._declared, self._ownership = app, declared, ownership
         self._fetch = app.message("cache.fetch", self._on_fetch)
         self._fetches = 0
-        self._pinged: dict[Peer, float] = {}  # since when a ping has had no answer
         self.threads = Threads(app)
         self._thread_limits: defaultdict[str, ThreadLimit] = defaultdict(ThreadLimit)
         self.stores: dict[str, Store] = {}
@@ -110,7 +107,7 @@ class Loader:
         patience = min(limits.CACHE_OWNER_SECONDS, spec.timeout / 4)
 
         def answers() -> bool:
-            waited = time.monotonic() - self._pinged.get(owner, math.inf)
+            waited = self._app.health.unanswered_seconds(owner)
             return waited < patience and owner.name not in self._app.silent and not owner.congested
 
         async def request() -> _Response | None:
@@ -127,20 +124,10 @@ class Loader:
                 await asyncio.wait([task], timeout=min(limits.RECHECK_SECONDS, patience / 2))
                 if task.done():
                     return task.result()
-                if owner not in self._pinged:
-                    self._pinged[owner] = time.monotonic()
-                    self._app.spawn(self._ping(owner))
+                self._app.health.check(owner)  # tells a slow load from a blocked loop
             return None
         finally:
             task.cancel()
-
-    async def _ping(self, owner: Peer) -> None:
-        """Tells a slow load from a blocked loop, whose packet thread still answers gossip."""
-        try:
-            with suppress(RequestError, TimeoutExpired):
-                await self._app.ping.request(owner, limits.CACHE_PING_SECONDS)
-        finally:
-            del self._pinged[owner]
 
     async def _on_fetch(self, peer: Peer, name: str, data: bytes) -> _Response | None:
         if name not in self.originals or self._fetches >= limits.LOADS_MAX:

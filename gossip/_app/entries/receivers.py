@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from math import inf
+from weakref import WeakKeyDictionary
 
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.messages import Peer
-from gossip.errors import RequestError, TimeoutExpired
 
 
 class Receivers:
@@ -25,40 +25,37 @@ class Receivers:
         self, app: AppContext, peers: Mapping[str, Peer], on_answer: Callable[[], None]
     ) -> None:
         self._app, self._peers, self._on_answer = app, peers, on_answer
-        self._outcomes: dict[Peer, tuple[bool, float]] = {}  # the last, and until when it counts
-        self._pings: dict[Peer, asyncio.Task[None]] = {}
+        self._paused_until: WeakKeyDictionary[Peer, float] = WeakKeyDictionary()
 
     def peer(self, name: str) -> Peer | None:
         """The session with a member, if that may get a batch now."""
+        now, health = self._app.loop.time(), self._app.health
         if (peer := self._peers.get(name)) is None:
             return None
-        succeeded, until = self._outcomes.get(peer, (False, 0.0))
-        if self._app.loop.time() < until:
-            return peer if succeeded else None
-        if peer not in self._pings:
-            self._pings[peer] = self._app.spawn(self._ping(peer))
+        if now < (paused_until := self._paused_until.get(peer, -inf)):
+            return None
+        if health.answered_at(peer) >= max(paused_until, now - limits.ANSWERED_SECONDS):
+            return peer
+        check = health.check(peer)
+        check.remove_done_callback(self._on_check)  # once is enough
+        check.add_done_callback(self._on_check)
         return None
 
     async def wait(self, name: str) -> None:
         """Returns when `peer` is worth another call."""
-        if (peer := self._peers.get(name)) is not None and peer in self._pings:
-            await asyncio.wait([self._pings[peer]], timeout=limits.REFUSED_SECONDS)
-        else:
+        peer = self._peers.get(name)
+        if peer is None or self._app.loop.time() < self._paused_until.get(peer, -inf):
             await asyncio.sleep(limits.REFUSED_SECONDS)
+        else:
+            await asyncio.wait([self._app.health.check(peer)], timeout=limits.REFUSED_SECONDS)
 
-    def record(self, peer: Peer, succeeded: bool) -> None:
-        """Records the outcome of a batch or a ping. A failure brings a pause, and then a ping."""
-        now = self._app.loop.time()
-        if peer not in self._outcomes:
-            self._outcomes = {each: o for each, o in self._outcomes.items() if o[1] > now}
-        seconds = limits.ANSWERED_SECONDS if succeeded else limits.REFUSED_SECONDS
-        self._outcomes[peer] = succeeded, now + seconds
+    def record(self, peer: Peer, accepted: bool) -> None:
+        """Records the outcome of a batch. A failure brings a pause, and then a ping."""
+        if accepted:
+            self._paused_until.pop(peer, None)
+            self._app.health.record_answer(peer)
+        else:
+            self._paused_until[peer] = self._app.loop.time() + limits.REFUSED_SECONDS
 
-    async def _ping(self, peer: Peer) -> None:
-        succeeded = False
-        with suppress(RequestError, TimeoutExpired):
-            await self._app.ping.request(peer, limits.BATCH_SECONDS)
-            succeeded = True
-        del self._pings[peer]
-        self.record(peer, succeeded)
+    def _on_check(self, check: asyncio.Task[None]) -> None:
         self._on_answer()

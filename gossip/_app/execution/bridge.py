@@ -1,7 +1,4 @@
-"""Lets other threads and other event loops use a running app, on whichever loop it runs.
-
-The app's loop never waits for a caller, so a call can be abandoned at any point, as by Ctrl-C.
-"""
+"""Lets other threads and other event loops use a running app, on whichever loop it runs."""
 
 from __future__ import annotations
 
@@ -11,63 +8,14 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
-from gossip._app import limits
 from gossip._app.execution.thread_limit import turns
+from gossip._io.loop_call import LoopCall, closed
 from gossip._runtime.drivers.loop_thread import in_handler, require_may_block
-from gossip.errors import ClosedError, ForkedError, WrongLoopError
+from gossip.errors import ForkedError, WrongLoopError
 
 R = TypeVar("R")
-
-
-class _Call(Generic[R]):
-    """One call from outside the loop. `wake` tells the caller that it is `done`."""
-
-    done = False
-    _task: asyncio.Task[None] | None = None
-    _error: BaseException | None = None
-    _value: R
-
-    def __init__(self, wake: Callable[[], object]) -> None:
-        self._wake = wake
-
-    def call(self, function: Callable[[], R]) -> None:
-        try:
-            self._value = function()
-        except BaseException as error:
-            self._error = error
-        self._end()
-
-    def begin(self, loop: asyncio.AbstractEventLoop, work: Callable[[], Awaitable[R]]) -> None:
-        self._task = loop.create_task(self._run(work))
-
-    async def _run(self, work: Callable[[], Awaitable[R]]) -> None:
-        try:
-            self._value = await work()
-        except asyncio.CancelledError:
-            self._error = _closed()
-        except BaseException as error:
-            self._error = error
-        self._task = None
-        self._end()
-
-    def cancel(self) -> None:
-        if self._task is not None:
-            # After its first step, as on the caller's own loop: a cache's drop must begin.
-            self._task.get_loop().call_soon(self._task.cancel)
-
-    def _end(self) -> None:
-        self.done = True
-        self._wake()
-
-    def outcome(self) -> R:
-        if self._error is None:
-            return self._value
-        try:
-            raise self._error
-        finally:
-            self._error = None  # breaks a reference cycle through the traceback
 
 
 class Bridge:
@@ -93,7 +41,8 @@ class Bridge:
         if inside:
             inside[-1].waits = True
         try:
-            return self._block(_Call.begin, self._loop, work)  # type: ignore[no-any-return]
+            call: LoopCall[R] = self._new_call()
+            return call.block(call.begin, work)
         finally:
             if inside:
                 inside[-1].waits = False
@@ -104,7 +53,8 @@ class Bridge:
             return function(*args)
         if in_handler():
             self._require_may_block()
-        return self._block(_Call.call, partial(function, *args))  # type: ignore[no-any-return]
+        call: LoopCall[R] = self._new_call()
+        return call.block(call.call, partial(function, *args))
 
     @contextmanager
     def entered(self, manager: AbstractContextManager[R]) -> Iterator[R]:
@@ -119,9 +69,9 @@ class Bridge:
         """Like `call`, but does not wait, and does nothing if the loop is gone."""
         if asyncio._get_running_loop() is self._loop and self._is_loop_thread():
             function()
-        else:
-            with suppress(ClosedError, ForkedError):
-                self._submit(function)
+        elif self._process == os.getpid():
+            with suppress(RuntimeError):
+                self._loop.call_soon_threadsafe(function)
 
     def _require_may_block(self) -> None:
         """Raises if the current thread runs an event loop or a signal handler."""
@@ -137,68 +87,26 @@ class Bridge:
         """Under gevent, each greenlet also sees the loop that another thread's greenlet runs."""
         return getattr(self._loop, "_thread_id", None) in (None, threading.get_ident())
 
-    def _block(self, begin: Callable[..., None], *args: object) -> Any:
+    def _new_call(self) -> LoopCall[Any]:
         self._require_running()
-        lock = threading.Lock()
-        lock.acquire()
-        call: _Call[Any] = _Call(lock.release)
-        try:
-            self._submit(begin, call, *args)
-            while not lock.acquire(timeout=limits.RECHECK_SECONDS):
-                self._require_loop(call)
-            return call.outcome()
-        finally:
-            if not call.done:
-                self._call_soon(call.cancel)
+        return LoopCall(self._loop)
 
     async def _run_from_other_loop(self, work: Callable[[], Awaitable[R]]) -> R:
-        self._require_running()
-        loop, done = asyncio.get_running_loop(), asyncio.Event()
+        call: LoopCall[R] = self._new_call()
+        return await call.run(work)
 
-        def wake() -> None:
-            with suppress(RuntimeError):  # the caller's loop is closed
-                loop.call_soon_threadsafe(done.set)
-
-        call: _Call[R] = _Call(wake)
-        try:
-            self._submit(call.begin, self._loop, work)
-            while not call.done:
-                self._require_loop(call)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(limits.RECHECK_SECONDS):
-                        await done.wait()
-            return call.outcome()
-        finally:
-            if not call.done:
-                self._call_soon(call.cancel)
-
-    def _submit(self, function: Callable[..., object], *args: object) -> None:
+    def _require_running(self) -> None:
+        """A call would wait for ever for a loop that only its own thread can resume."""
         if self._process != os.getpid():
             raise ForkedError(
                 f"app {self._app} runs in process {self._process}; this is a child forked from "
                 "it: start a node of its own after the fork"
             )
-        try:
-            self._loop.call_soon_threadsafe(function, *args)
-        except RuntimeError:
-            raise _closed() from None
-
-    def _require_running(self) -> None:
-        """A call would wait for ever for a loop that only its own thread can resume."""
-        if self._loop.is_running() or self._process != os.getpid():
+        if self._loop.is_running():
             return
         if self._loop.is_closed() or self._has_stopped():
-            raise _closed()
+            raise closed()
         raise WrongLoopError(
             f"app {self._app} was started on another event loop, which does not run now: use it "
             "from that one"
         )
-
-    def _require_loop(self, call: _Call[Any]) -> None:
-        """A loop that closes drops its queued callbacks, and tells nobody."""
-        if self._loop.is_closed() and not call.done:
-            raise _closed()
-
-
-def _closed() -> ClosedError:
-    return ClosedError("the node was closed while this call waited")

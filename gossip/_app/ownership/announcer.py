@@ -38,7 +38,8 @@ class Announcer:
         for member in self._members.known.values():
             if (peer := member.peer) is None:
                 continue
-            theirs, sent = member.status, member.sent
+            session, given = member.session, member.given
+            theirs, sent = session.status, session.sent
             is_awaited = member.legacy or theirs.syncs or member.role.phase == "draining"
             if role.version == 0 and not is_awaited:
                 continue  # `hello` has said all, and the next term begins soon
@@ -46,30 +47,30 @@ class Announcer:
             status = common._replace(
                 seen=theirs.term,
                 epoch=member.epoch,
-                released=may_release and member.given == (theirs.term, role.phase == "draining"),
+                released=may_release and given.release == (theirs.term, role.phase == "draining"),
                 acknowledged=member.done,
-                synced=common.synced if theirs.syncs and member.sync_given == common.synced else 0,
+                synced=common.synced if theirs.syncs and given.sync == common.synced else 0,
                 held=common.held if member.gets_held else b"",
             )
             if member.legacy:
                 self._legacy.send(member, peer, status, common.synced)
             elif vouch and _lacks(member, vouch) and not vouches.is_settled(theirs.term):
-                member.sent_vouch = theirs.term, vouch
+                session.sent_vouch = theirs.term, vouch
                 self._send(member, peer, role, status, vouch)
-            elif status != member.sent:
+            elif status != sent:
                 self._send(member, peer, role, status, b"")
-            if member.sent is not sent:
-                member.sent_view = common.synced
+            if session.sent is not sent:
+                session.sent_view = common.synced
 
     def _send(self, member: Member, peer: Peer, role: Role, status: Status, vouch: bytes) -> None:
         if not self._list:
             self._list = self._members.encode(role)
             self._digest = xxh3_64_intdigest(self._list)
-        has_list = self._digest in (member.list_digest, member.sent_list)
-        member.sent, member.sent_list = status, self._digest
+        has_list = self._digest in (member.list_digest, member.session.sent_list)
+        member.session.sent, member.session.sent_list = status, self._digest
         self._message.send(peer, (*status,), self._digest, b"" if has_list else self._list, vouch)
 
 
 def _lacks(member: Member, vouch: bytes) -> bool:
     is_active = member.epoch and member.role.phase == "active"
-    return bool(is_active) and member.sent_vouch != (member.status.term, vouch)
+    return bool(is_active) and member.session.sent_vouch != (member.session.status.term, vouch)

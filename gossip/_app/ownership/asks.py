@@ -49,9 +49,9 @@ class Asks:
         if not released:
             await asyncio.sleep(limits.REFUSED_SECONDS)
         elif (term, phase) == (self._term(), member.role.phase):
-            if len(member.answers) >= limits.ANSWERS_MAX:
-                member.answers.clear()
-            member.answers.add((name, key))
+            if len(member.term.answers) >= limits.ANSWERS_MAX:
+                member.term.answers.clear()
+            member.term.answers.add((name, key))
         self._asking.remove((member, name, key))
         self._app.notify()
 

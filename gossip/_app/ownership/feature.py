@@ -22,7 +22,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Any
 
-from gossip._app import late, limits
+from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
 from gossip._app.messages import Peer
@@ -32,7 +32,7 @@ from gossip._app.ownership.announcer import Announcer
 from gossip._app.ownership.asks import Asks
 from gossip._app.ownership.legacy import Legacy
 from gossip._app.ownership.long_waits import LongWaits
-from gossip._app.ownership.members import Member, Members, digest_of
+from gossip._app.ownership.members import Member, Members, Term, digest_of
 from gossip._app.ownership.prober import Prober
 from gossip._app.ownership.releases import Release, Releases
 from gossip._app.ownership.status import HELD, ROLE, SUSPECTS, Fields, Status, decode_role
@@ -201,7 +201,7 @@ class Ownership(Feature[None]):
         with suppress(ClosedError):
             while True:
                 await self.app.until(may_begin_term)
-                await late.until_read(self.app, [each.peer for each in self.members if each.peer])
+                await self.app.health.all_answered([m.peer for m in self.members if m.peer])
                 self.refresh()
                 if may_begin_term():
                     return self._announce_names()
@@ -216,8 +216,8 @@ class Ownership(Feature[None]):
     def send_list(self, name: str) -> None:
         """Tells a peer of all members, if the view has changed since its last status."""
         member = self.members.known.get(name)
-        if member is not None and member.sent_view != self.view.id:
-            member.sent, self._outdated = None, True
+        if member is not None and member.session.sent_view != self.view.id:
+            member.session.sent, self._outdated = None, True
             self.refresh()
 
     def probe(self, member: str) -> None:
@@ -265,7 +265,7 @@ class Ownership(Feature[None]):
         def is_acknowledged() -> bool:
             if self._syncs:
                 return self._is_synced()
-            return all(each.status.acknowledged for each in self.members)
+            return all(each.session.status.acknowledged for each in self.members)
 
         if not self._takes_part:
             return
@@ -314,12 +314,10 @@ class Ownership(Feature[None]):
         """Voids all releases and vouches, so that this member owns nothing until new ones come."""
         self._term, self._vouches, self.settled = _random_id(), Vouches(), False
         for member in self.members.known.values():
-            member.released = member.synced = None
+            # A member of 0.4.0 does not send its status, and so its epoch, again.
+            member.term = Term(own_epoch=member.term.own_epoch if member.legacy else 0)
             # Its state may go to a member that has released to the new term already.
             member.done &= not self._accepts_any_key
-            member.answers.clear()
-            if not member.legacy:  # such a member does not send its status again
-                member.own_epoch = 0
         self._pass_on_at = self.app.loop.time() + limits.RECHECK_SECONDS
         self._removals = -1  # see `_refresh_view`
 
@@ -361,7 +359,7 @@ class Ownership(Feature[None]):
         if member is None or member.peer is not peer:
             return None
         self._refresh_soon()
-        role, before = decode_role(status.role), member.status
+        role, before = decode_role(status.role), member.session.status
         if status.held != before.held or not before.role:
             keys = HELD.decode(status.held) if status.held else []
             member.held = {(self._group_of[n][0], key) for n, key in keys if n in self._group_of}
@@ -371,21 +369,21 @@ class Ownership(Feature[None]):
                 for name in member.suspects:
                     self._prober.ping(name)
         self.members.set_role(member, role)
-        member.status = status
+        member.session.status = status
         # A new session begins with `seen` 0, and calls may follow that status at once.
-        if status.seen == self._term or (status.epoch and member.own_epoch):
+        if status.seen == self._term or (status.epoch and member.term.own_epoch):
             self._record_for_term(member, role.phase, status)
         return member
 
     def _record_for_term(self, member: Member, phase: Phase, status: Status) -> None:
-        before, member.own_epoch = member.own_epoch, status.epoch
+        before, member.term.own_epoch = member.term.own_epoch, status.epoch
         if before not in (0, status.epoch):
             # The peer had dropped this member, so others may have acted on its keys meanwhile.
             self.dropped_at = self.app.loop.time()
             self._begin_term()
             self.refresh()
         elif status.released and status.seen == self._term:
-            member.released = phase
+            member.term.released = phase
             member.done = phase == "draining"
 
     async def _release_key(self, peer: Peer, term: int, name: str, key: bytes) -> bool:
@@ -397,7 +395,7 @@ class Ownership(Feature[None]):
         names = [group[0] for group in self._role.groups if group[0] in merged]
 
         def may_release() -> bool:
-            knows = member.peer is peer and member.epoch and member.status.term == term
+            knows = member.peer is peer and member.epoch and member.session.status.term == term
             owns = any(self.view.servers(each).owner(key) == self._name for each in names)
             return bool(knows) and not owns and not self._by_syncs
 
@@ -450,7 +448,7 @@ class Ownership(Feature[None]):
         if self._takes_part:
             self._refresh_waits(strangers)
             self._on_change()
-            syncs = self._syncs or any(each.status.syncs for each in self.reachable)
+            syncs = self._syncs or any(each.session.status.syncs for each in self.reachable)
             self._releases.update(self.view, self.reachable, syncs)
             self._announce()
         # No event says that a member without a session has stopped the app.
@@ -491,23 +489,23 @@ class Ownership(Feature[None]):
         self._removals, self.view = members.removals, view
 
     def _is_synced(self) -> bool:
-        return all(each.peer and each.status.synced == self.view.id for each in self.members)
+        return all(m.peer and m.session.status.synced == self.view.id for m in self.members)
 
     def _refresh_waits(self, strangers: list[str]) -> None:
         members = self.members
         if self._syncs and self._started and self._is_synced():
             for member in members:
-                member.synced = member.role.phase
+                member.term.synced = member.role.phase
             if not strangers and members.lost:
                 members.lost.clear()
                 self._syncs = self._by_syncs
         above, pending = [*members.lost], []
         for member in members:
-            phases = {member.synced, None if self._by_syncs else member.released}
+            phases = {member.term.synced, None if self._by_syncs else member.term.released}
             if member.role.phase == "draining" and "draining" not in phases:
                 above.append(member)
-            elif member.answers and phases != {None}:
-                member.answers.clear()
+            elif member.term.answers and phases != {None}:
+                member.term.answers.clear()
             if phases == {None}:
                 pending.append(member)
         if (self._vouches.direct and not self._by_syncs) or self.settled:
@@ -519,9 +517,9 @@ class Ownership(Feature[None]):
             if self._accepts_any_key and self._role.groups:
                 self._releases.repeat(self._unvouched())
         for member in members.lost:
-            member.answers.clear()
+            member.term.answers.clear()
         if not self.settled:
-            pending += [each for each in members.lost if not each.released]
+            pending += [each for each in members.lost if not each.term.released]
         else:
             # The other side of a partition has owned all keys. Gossip alone shows no partition.
             has_healed = any(each.returned and each.met for each in members)
@@ -544,14 +542,15 @@ class Ownership(Feature[None]):
     def _unvouched(self) -> list[Member]:
         """The active members that have not said that they are settled."""
         active = (each for each in self.members if each.role.phase == "active")
-        return [each for each in active if each.status.term not in self._vouches.settled]
+        return [each for each in active if each.session.status.term not in self._vouches.settled]
 
     def provisional(self) -> list[Member]:
         """The members that may have got state after their release to this one. No vouch covers a
         key in which one of them outranks the voucher."""
         if self.settled or not self.waits.pending:
             return []
-        releasing = [m for m in self.members if m.role.phase == "active" and not m.status.released]
+        active = (each for each in self.members if each.role.phase == "active")
+        releasing = [each for each in active if not each.session.status.released]
         return self._unvouched() + releasing + [m for m in self.waits.above if m.role.groups]
 
     def _awaited_members(self) -> list[str]:

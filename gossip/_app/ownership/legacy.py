@@ -1,4 +1,4 @@
-"""Serves the members of release 0.4.0, which know only syncs.
+"""Serves the members of version 0.4.0, which know only syncs.
 
 Such a member sends no state until all members have announced the same view. It then says that it
 has released, and takes its new keys when all have said so. It sends no lists, vouches or votes, and
@@ -35,8 +35,8 @@ class Legacy:
     def send(self, member: Member, peer: Peer, status: Status, view: int) -> None:
         """Unlike other members, this one needs the ID of each view before the sync has ended."""
         sent = Status(status.role, view, epoch=status.epoch, synced=status.synced, held=status.held)
-        if sent != member.sent:
-            member.sent = sent
+        if sent != member.session.sent:
+            member.session.sent = sent
             self._message.send(peer, sent.role, view, sent.synced == view, sent.held, sent.epoch)
 
     def _on_message(

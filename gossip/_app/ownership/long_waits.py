@@ -11,7 +11,6 @@ from gossip._app.context import AppContext
 from gossip._app.ownership.members import Members
 from gossip._app.ownership.releases import Releases
 from gossip._app.ownership.waits import Waits
-from gossip.errors import RequestError, TimeoutExpired
 
 _Cause: TypeAlias = str | tuple[str, bytes]
 """A member for which keys wait here, or a (name, key) that has moved but is still held here."""
@@ -53,7 +52,9 @@ class LongWaits:
         waits, members = self._waits(), self._members
         awaited = [each for each in waits.above + waits.pending if each not in members.lost]
         if members.lost:
-            awaited += [m for m in members if not m.peer or m.status.synced != waits.view.id]
+            awaited += [
+                m for m in members if not m.peer or m.session.status.synced != waits.view.id
+            ]
         # A job holds its key for each run, and itself reports a run that hangs.
         held = () if self._kind == "job" else self._releases.moved
         return {*(each.name for each in awaited), *waits.strangers, *held}
@@ -83,11 +84,8 @@ class LongWaits:
     async def _why_no_answer(self, member: str) -> str:
         if (peer := self._app.peers.get(member)) is None:
             return "has no connection to this member"
-        try:
-            await self._app.ping.request(peer, limits.FLUSH_SECONDS)
-        except (RequestError, TimeoutExpired):
-            return "does not answer"
-        return ""
+        answered = await self._app.health.answered(peer, limits.FLUSH_SECONDS)
+        return "" if answered else "does not answer"
 
     def _report(self, faults: dict[str, str]) -> None:
         app = self._app

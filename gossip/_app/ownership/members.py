@@ -49,13 +49,66 @@ def _row(name: str, generation: int, legacy: bool, role: Role) -> bytes:
     return pack([name, generation, legacy, *role[:3], digest_of(role.groups)])
 
 
+@dataclass(slots=True)
+class Session:
+    """What the local member and another have told each other in their latest session.
+
+    Attributes:
+        status: the other member's latest status.
+        sent: the last status that was sent.
+        sent_view: the ID of the view at that time.
+        sent_list: the digest of the last list that was sent.
+        sent_vouch: the other member's term, and the vouch that was last sent for it.
+    """
+
+    status: Status = field(default_factory=Status)
+    sent: Status | None = None
+    sent_view: int = 0
+    sent_list: int = 0
+    sent_vouch: tuple[int, bytes] | None = None
+
+
+@dataclass(slots=True)
+class Given:
+    """What the local member has given up to another. It lasts while that member stays in the view
+    and keeps its session: what was sent in an ended session may not have arrived.
+
+    Attributes:
+        state: the other's term, and whether the local member drained, when it last got all state.
+        release: the same, once no moved key was held any more.
+        sync: the ID of the last view for which it has got all state.
+    """
+
+    state: tuple[int, bool] | None = None
+    release: tuple[int, bool] | None = None
+    sync: int = 0
+
+
+@dataclass(slots=True)
+class Term:
+    """What another member has given up to the local one, in the local member's present term.
+
+    Attributes:
+        own_epoch: its epoch for the local member; 0 if unknown.
+        released: its phase when it last released.
+        synced: its phase when all members last synced.
+        answers: the (name, key) pairs that it has released singly.
+    """
+
+    own_epoch: int = 0
+    released: Phase | None = None
+    synced: Phase | None = None
+    answers: set[tuple[str, bytes]] = field(default_factory=set)
+
+
 @dataclass(eq=False, slots=True)
 class Member:
-    """Another member, in one run of the app.
+    """Another member, in one run of the app. `session`, `given` and `term` have shorter lives, and
+    are replaced whole.
 
     Attributes:
         generation: identifies its process.
-        legacy: whether it runs release 0.4.0.
+        legacy: whether it runs version 0.4.0.
         heard: when the local member first heard of it.
         peer: None while it has no session.
         met: whether it has ever had a session.
@@ -63,23 +116,11 @@ class Member:
         returned: whether it was forgotten before, although it had not closed its session.
         confirmed: whether gossip has ever said that it runs the app.
         epoch: changes each time that it enters the view; 0 while it is outside.
-        status: its latest status.
-        own_epoch: its epoch for the local member, in the local term; 0 if unknown.
-        released: its phase when it last released to the local term.
-        synced: its phase when all members last synced, in the local term.
         done: whether it has released as a leaver, so that its end loses nothing.
-        answers: the (name, key) pairs that it has released singly.
-        held: the (name, key) pairs of `status.held`.
-        suspects: `status.suspects`, decoded.
-        list_digest: of its list of members, at its latest status.
-        state_given: its term, and whether the local member drained, when it last got all state.
-        given: the same, once no moved key was held any more: the local member's release to it.
-        sync_given: the ID of the last view for which it has got all state from the local member.
+        held: the (name, key) pairs of `Status.held`, from its latest status in any session.
+        suspects: likewise, `Status.suspects`.
+        list_digest: likewise, the digest of its list of members.
         gets_held: whether it may rely on `Status.held` of the local member.
-        sent: the last status that was sent in this session.
-        sent_view: the ID of the view at that time.
-        sent_list: the digest of the last list that was sent in this session.
-        sent_vouch: its term and the vouch that were last sent in this session.
     """
 
     name: str
@@ -94,23 +135,14 @@ class Member:
     returned: bool = False
     confirmed: bool = False
     epoch: int = 0
-    status: Status = field(default_factory=Status)
-    own_epoch: int = 0
-    released: Phase | None = None
-    synced: Phase | None = None
     done: bool = False
-    answers: set[tuple[str, bytes]] = field(default_factory=set)
     held: set[tuple[str, bytes]] = field(default_factory=set)
     suspects: dict[str, bool] = field(default_factory=dict)
     list_digest: int = 0
-    state_given: tuple[int, bool] | None = None
-    given: tuple[int, bool] | None = None
-    sync_given: int = 0
     gets_held: bool = False
-    sent: Status | None = None
-    sent_view: int = 0
-    sent_list: int = 0
-    sent_vouch: tuple[int, bytes] | None = None
+    session: Session = field(default_factory=Session)
+    given: Given = field(default_factory=Given)
+    term: Term = field(default_factory=Term)
 
 
 class Members:
@@ -145,17 +177,13 @@ class Members:
             member = self._add(peer.name, peer.generation, legacy, role)
         self.set_role(member, role)
         member.peer, member.met = peer, True
-        member.sent = member.sent_vouch = None
-        member.sent_list = member.sync_given = 0
-        # The release of an ended session may not have arrived, nor the state before it.
-        member.given = member.state_given = None
-        member.status = Status()
+        member.session, member.given = Session(), Given()
         return member
 
     def set_role(self, member: Member, role: Role) -> None:
         if role.version > member.role.version or not member.row:
             if role.phase != member.role.phase:
-                member.answers.clear()  # it may get these keys, and have to release them again
+                member.term.answers.clear()  # it may get these keys, and have to release them again
             self._rows.discard(member.row)
             member.role, member.row = (
                 role,
@@ -277,8 +305,7 @@ class Members:
         if lost and member.role.phase != "client" and (member.epoch or not member.dropped):
             self.lost.append(member)
         self.removals += bool(member.epoch)
-        member.given = member.state_given = None
-        member.epoch = member.sync_given = 0
+        member.epoch, member.given = 0, Given()
 
     def select(self, dropped: set[str]) -> None:
         """Puts all members into the view, except for clients and these."""

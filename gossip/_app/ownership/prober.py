@@ -1,16 +1,13 @@
-"""Finds the peers whose app hangs, by pinging their event loops. Gossip cannot detect this, because
-the core answers gossip's pings without the GIL or the event loop."""
+"""Decides which peers are unresponsive, and has the other members check those too."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection
-from contextlib import suppress
 
 from gossip._app.context import AppContext
 from gossip._app.messages import Peer
 from gossip._app.ownership.members import Members
-from gossip.errors import RequestError, TimeoutExpired
 
 
 class Prober:
@@ -80,13 +77,10 @@ class Prober:
                 self.probe(name)
 
     async def _ping_until_answered(self, peer: Peer) -> None:
-        with suppress(RequestError):
-            while self._peer(peer.name) is peer:
-                try:
-                    await self._app.ping.request(peer, self._timeout)
-                    break
-                except TimeoutExpired:
-                    self._timed_out[peer] = True
-                    self._on_change()
+        health = self._app.health
+        if not await health.answered(peer, self._timeout) and self._peer(peer.name) is peer:
+            self._timed_out[peer] = True
+            self._on_change()
+            await health.answered(peer)
         if self._timed_out.pop(peer):
             self._on_change()

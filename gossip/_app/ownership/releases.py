@@ -45,7 +45,7 @@ class Releases:
     def repeat(self, members: list[Member]) -> None:
         """Takes back the releases to these members, until they have got the state once more."""
         for member in members:
-            member.given = member.state_given = None
+            member.given.release = member.given.state = None
             self._basis = None  # a `release` that runs now may have missed some of it
 
     def update(self, view: View, reachable: list[Member], syncs: bool) -> None:
@@ -63,13 +63,13 @@ class Releases:
             self._task.cancel()
             for member, standing in () if changed else self.receivers.items():
                 if standing == _standing(member):
-                    member.state_given = member.status.term, drains
-                    member.sync_given = view.id if syncs else 0
+                    member.given.state = member.session.status.term, drains
+                    member.given.sync = view.id if syncs else 0
             self.again |= changed and drains
             self._task, self.receivers = None, {}
         if self._task is None:
             needy = [each for each in reachable if _needs_release(each, drains)]
-            if self.again or (syncs and any(each.sync_given != view.id for each in reachable)):
+            if self.again or (syncs and any(each.given.sync != view.id for each in reachable)):
                 needy = reachable
             if needy or (drains and changed):  # a leaver also waits for owners without a session
                 self.receivers = {each: _standing(each) for each in needy}
@@ -77,15 +77,15 @@ class Releases:
                 self._task.add_done_callback(lambda _: self._on_done())
             self.again = False
         for member in () if self.moved else reachable:
-            member.given = member.state_given
+            member.given.release = member.given.state
 
 
 def _standing(member: Member) -> object:
-    return member.peer, member.epoch, member.status.term
+    return member.peer, member.epoch, member.session.status.term
 
 
 def _needs_release(member: Member, drains: bool) -> bool:
-    if not member.status.term or member.state_given == (member.status.term, drains):
+    if not member.session.status.term or member.given.state == (member.session.status.term, drains):
         return False
     # A server gets a new term when it becomes active, and a leaver takes no keys.
     return drains or member.role.phase == "active" or not member.role.groups

@@ -54,7 +54,7 @@ class Waits:
             return (with_vouchers or of_members).get(groups, 0), weight(member, key)
 
         def highest(members: list[Member]) -> tuple[tuple[int, int], str]:
-            unanswered = (each for each in members if (name, key) not in each.answers)
+            unanswered = (each for each in members if (name, key) not in each.term.answers)
             ranks = ((rank(each.name, each.role.groups), each.name) for each in unanswered)
             return max(ranks, default=((0, 0), ""))
 

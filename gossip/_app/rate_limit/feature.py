@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from time import monotonic_ns
 from typing import TYPE_CHECKING, Any, TypeAlias
 
@@ -30,7 +29,6 @@ from gossip._app.rate_limit.takes import Key, Rate, TakeCounts, Takes
 from gossip._app.rate_limit.transfer import send_rows
 from gossip._core_events import packed
 from gossip._native.limiter import Limiter, hash_key
-from gossip.errors import RequestError, TimeoutExpired
 
 if TYPE_CHECKING:
     from gossip._app.rate_limit.persistence import Persistence
@@ -156,7 +154,7 @@ class RateLimits(Feature[_RateOf]):
 
     def _epochs(self, name: str) -> tuple[int, int]:
         member = self._owners.members.known.get(name)
-        return (0, 0) if member is None else (member.epoch, member.own_epoch)
+        return (0, 0) if member is None else (member.epoch, member.term.own_epoch)
 
     def _address(self, name: str) -> tuple[bytes, int]:
         member = self._driver.layer.member(name)
@@ -173,15 +171,9 @@ class RateLimits(Feature[_RateOf]):
         active &= {*receivers}
         peers = {name: peer for name, peer in self.peers.items() if name in active}
         used = await send_rows(self.limiter, view, self._rows, reachable, peers)
-        await asyncio.gather(*map(self._confirm, used))
-
-    async def _confirm(self, peer: Peer) -> None:
-        """A peer that began to drain before it got the rows may not pass them on. Its status then
-        arrives before the response, and the release begins anew."""
-        while self.peers.get(peer.name) is peer:
-            with suppress(RequestError, TimeoutExpired):
-                return await self.app.ping.request(peer, limits.BATCH_SECONDS)
-            await asyncio.sleep(limits.REFUSED_SECONDS)
+        # A peer that began to drain before it got the rows may not pass them on. Its status then
+        # arrives before the response, and the release begins anew.
+        await self.app.health.all_answered(used)
 
     def _on_rows(self, peer: Peer, page: bytes) -> None:
         self.limiter.import_rows(page, monotonic_ns())

@@ -11,16 +11,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import math
 import os
-import sys
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, ParamSpec, TypeVar, TypeVarTuple, cast
+from functools import partial
+from typing import Any, ParamSpec, TypeVar, TypeVarTuple
 from weakref import WeakSet
 
 from gossip._io import fork_safety, gevent_compat, limits, thread_pool
 from gossip._io.gil_keeping import GilKeepingLoop
+from gossip._io.loop_call import LoopCall, closed
 from gossip._runtime import signal_reentrancy
 from gossip._util.exit_hooks import is_crashing, register_exit_hook, watch_celery
 from gossip._util.validation import check_timeout
@@ -40,80 +40,9 @@ Ts = TypeVarTuple("Ts")
 
 Work = Callable[[bool], Coroutine[Any, Any, None]]
 
-_WAIT_SECONDS = 0.25 if "t" in sys.abiflags else threading.TIMEOUT_MAX
-"""Maximum length of one lock wait. On free-threaded Python a lock spins before it sleeps, and a
-signal that arrives while it spins is only handled after the wait."""
-
 _CALLBACK_THREADS = thread_pool.DaemonThreadPool(
     "gossip callback", limits.CALLBACK_THREADS, skip_cancelled=True
 )
-
-
-class _Call(Generic[T]):
-    """One cross-thread call and its result. The loop's side never blocks."""
-
-    def __init__(self) -> None:
-        self._done_lock = threading.Lock()
-        self._done_lock.acquire()
-        self._value: T | None = None
-        self._error: BaseException | None = None
-        self._task: asyncio.Task[None] | None = None
-        self.done = False
-        self.abandoned = False
-
-    # On the loop.
-
-    def begin(self, work: Callable[[], Coroutine[Any, Any, T]]) -> None:
-        if not self.abandoned:
-            self._task = asyncio.get_running_loop().create_task(self._run(work))
-
-    async def _run(self, work: Callable[[], Coroutine[Any, Any, T]]) -> None:
-        try:
-            self.finish(await work())
-        except asyncio.CancelledError:
-            self.fail(ClosedError("the node was closed while this call waited"))
-            raise
-        except BaseException as error:
-            self.fail(error)
-
-    def cancel(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-
-    def finish(self, value: T | None) -> None:
-        if not self.done:
-            self._value = value
-            self._set_done()
-
-    def fail(self, error: BaseException) -> None:
-        if not self.done:
-            self._error = error
-            self._set_done()
-
-    def _set_done(self) -> None:
-        self.done = True
-        with contextlib.suppress(RuntimeError):  # two threads noticed the end at once
-            self._done_lock.release()
-
-    # On the calling thread.
-
-    def wait(self, seconds: float | None) -> bool:
-        """Returns whether the call finished in time. An exception from a signal handler, such as
-        Ctrl-C, interrupts the wait."""
-        left = math.inf if seconds is None else max(seconds, 0.0)
-        while not self._done_lock.acquire(timeout=min(left, _WAIT_SECONDS)):
-            left -= _WAIT_SECONDS
-            if left <= 0:
-                return False
-        return True
-
-    def outcome(self) -> T:
-        try:
-            if self._error is not None:
-                raise self._error
-            return cast(T, self._value)
-        finally:
-            self._error = None  # breaks a reference cycle through the traceback
 
 
 class _Loop(GilKeepingLoop):
@@ -159,8 +88,8 @@ class Portal:
         self.seconds_to_leave: Callable[[], float] = lambda: 0.0  # if the exit must wait longer
         self._once = threading.Lock()  # taken by `start`, and never released
         self._process = 0
-        self._calls: set[_Call[Any]] = set()
-        self._ends: set[_Call[None]] = set()
+        self._calls: set[LoopCall[Any]] = set()
+        self._ends: set[LoopCall[None]] = set()
         self._ending: asyncio.Task[None] | None = None
         self._loop: _Loop | None = None
         self._thread = threading.Thread()  # placeholder until `start`
@@ -214,11 +143,8 @@ class Portal:
         on_any_loop: the work is short enough that the caller may block its own event loop for it.
         """
         self._check_caller(on_any_loop)
-
-        def begin(call: _Call[T]) -> None:
-            call.begin(work)
-
-        return self._submit_and_wait(begin, _caller_timeout(timeout), what)
+        result: T = self._submit_and_wait(LoopCall.begin, work, _caller_timeout(timeout), what)
+        return result
 
     def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Calls a non-blocking function on the loop. On the loop's own thread, or before the loop
@@ -227,14 +153,9 @@ class Portal:
         if self._on_loop_thread() or self._loop is None:
             return function(*args, **kwargs)
         _check_handler(self._name)
-
-        def carry_out(call: _Call[T]) -> None:
-            try:
-                call.finish(function(*args, **kwargs))
-            except BaseException as error:
-                call.fail(error)
-
-        return self._submit_and_wait(carry_out, None, "a call")
+        work = partial(function, *args, **kwargs)
+        result: T = self._submit_and_wait(LoopCall.call, work, None, "a call")
+        return result
 
     def call_soon(self, function: Callable[[], object]) -> None:
         """Like `call`, but does not wait for the function. Does nothing once the loop is closed."""
@@ -258,7 +179,7 @@ class Portal:
             self._start_shutdown()
             return True
         _check_handler(self._name)
-        call: _Call[None] = _Call()
+        call: LoopCall[None] = LoopCall(self._loop)
         self._ends.add(call)
         try:
             self.end_soon()
@@ -321,14 +242,14 @@ class Portal:
     # Passing a call to the loop and waiting for its result.
 
     def _submit_and_wait(
-        self, begin: Callable[[_Call[T]], None], timeout: float | None, what: str
-    ) -> T:
+        self, step: Callable[..., None], work: object, timeout: float | None, what: str
+    ) -> Any:
         assert self._loop is not None
-        call: _Call[T] = _Call()
+        call: LoopCall[Any] = LoopCall(self._loop)
         self._calls.add(call)
         try:
             try:
-                self._loop.call_soon_threadsafe(begin, call)
+                self._loop.call_soon_threadsafe(step, call, work)
             except RuntimeError:
                 raise ClosedError(f"node {self._name} is closed") from None
             if not call.wait(timeout):
@@ -336,10 +257,8 @@ class Portal:
             return call.outcome()
         finally:
             self._calls.discard(call)
-            if not call.done:
-                call.abandoned = True
-                with contextlib.suppress(RuntimeError):
-                    self._loop.call_soon_threadsafe(call.cancel)
+            call.abandoned = True
+            call.cancel()
 
     # On the loop's thread.
 
@@ -378,7 +297,7 @@ class Portal:
     def _wake_callers(self) -> None:
         """Wakes all waiting callers, because the closed loop will not run their calls."""
         for call in list(self._calls):
-            call.fail(ClosedError("the node was closed while this call waited"))
+            call.fail(closed())
         for call in list(self._ends):
             call.finish(None)
 

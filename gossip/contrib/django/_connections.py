@@ -1,7 +1,8 @@
 """The database connections of functions, loads and jobs.
 
-Those of a plain function are renewed also without the integration (`_app/execution/django_connections.py`).
-This adds async functions, and the transaction of a running test.
+Those of a plain function are renewed also without the integration, by
+`_app/execution/django_connections.py`. This adds async functions, and the transaction of a running
+test.
 """
 
 from __future__ import annotations

@@ -169,7 +169,7 @@ class Site:
     def is_sent_entries(self, host):
         runs = filter(None, (each.app._features._run for each in self.pool.workers.values()))
         handovers = (run.features[Calls]._executor.handover for run in runs)
-        return any(peer.name == host.name for each in handovers for peer in each._batches)
+        return any(peer.name == host.name for each in handovers for peer in each._mover._batches)
 
     async def start(self, count):
         workers = await self.pool.add(count)
@@ -217,14 +217,14 @@ class Site:
 
 
 def _usable_keys(name, handover):
-    """Like `Handover.may_run` for all keys, but asks no member."""
-    owners, group = handover.ownership, handover._groups["bump"]
+    """Like `Group.may_run` for all keys, but asks no member."""
+    owners, mover, group = handover.ownership, handover._mover, handover.groups["bump"]
     if owners._outdated:
         return
     for key in KEYS:
         data = key.encode()
         is_first = owners.view.servers("bump").owner(data) == name
-        if is_first and not owners.awaited("bump", data) and not handover._batch_with(group, data):
+        if is_first and not owners.awaited("bump", data) and not mover._batch_with(group, data):
             yield key
 
 

@@ -168,15 +168,15 @@ async def test_through_faults_only_a_failed_member_serves_old_values_and_only_fo
 
 
 def store_a_load_that_a_drop_has_overtaken(patch):
-    patch(store.Store, "drop", lambda self, key: self.entries.pop(key, None))
+    patch(store.ValueStore, "drop", lambda self, key: self.entries.pop(key, None))
 
 
 def load_again_without_waiting(patch):
     async def load(self, key):
         return (await self._load(key)) if key in self._loads else await original(self, key)
 
-    original = store.Store.load
-    patch(store.Store, "load", load)
+    original = store.ValueStore.load
+    patch(store.ValueStore, "load", load)
 
 
 def skip_members_without_a_session(patch):
@@ -206,8 +206,8 @@ def give_a_copy_a_new_ttl(patch):
     def put(self, key, entry):
         original(self, key, store.Entry(entry.value, time.monotonic() + TTL))
 
-    original = store.Store._put
-    patch(store.Store, "_put", put)
+    original = store.ValueStore._put
+    patch(store.ValueStore, "_put", put)
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import pytest
 
 import gossip
 import gossip.sim
-from gossip._app.entries import handover
+from gossip._app.entries import handover, memory
 from gossip._app.functions import executor
 from gossip._app.functions import feature as calls
 from gossip._app.ownership import feature as ownership
@@ -244,10 +244,10 @@ def drop_a_member_with_its_connection(patch):
 
 
 def one_owner_for_each_function(patch):
-    def may_run(self, group, key):
-        return any(self.ownership.owns(name, key) for name in group.names)
+    def may_run(self, key):
+        return any(self.ownership.owns(name, key) for name in self.names)
 
-    patch(handover.Handover, "may_run", may_run)
+    patch(memory.MemoryGroup, "may_run", may_run)
     patch(view, "_merged", lambda groups: {frozenset([n]) for g in groups for n in g})
     patch(view, "_counts", view._counts.__wrapped__)  # without their caches
     patch(waits, "tiers", view.tiers.__wrapped__)

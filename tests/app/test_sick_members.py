@@ -11,7 +11,7 @@ from functools import partial
 
 import pytest
 
-from gossip._app.entries import handover
+from gossip._app.entries import handover, mover
 from gossip._app.messages import Peer
 from gossip._app.ownership import asks, feature, members, view, vouches, waits
 from tests.app.pool import assert_caught, on, story_test
@@ -239,7 +239,7 @@ def accept_any_batch(patch):
 
     def accept(self, peer: Peer, names: list[str], encoded: list[bytes]) -> bool:
         if not on_batch(self, peer, names, encoded):
-            entries = self._groups["bump"].entries
+            entries = self.groups["bump"].entries
             entries.add(peer.name, [*map(entries.read, encoded)], replace=False)
         return True
 
@@ -247,7 +247,7 @@ def accept_any_batch(patch):
 
 
 def run_while_the_entry_travels(patch):
-    patch(handover.Handover, "_batch_with", lambda *_: None)
+    patch(mover.Mover, "_batch_with", lambda *_: None)
 
 
 def trust_the_order_of_three_versions(patch):

@@ -11,7 +11,7 @@ import pytest
 
 import gossip
 import gossip.sim
-from gossip._app.entries.stored import cache, dicts, storeless
+from gossip._app.entries.stored import cache, release, storeless
 from gossip._store.model import model_at
 from gossip._store.rows import StoreError
 from gossip._store.store import Store
@@ -215,46 +215,46 @@ def answer_reads_from_memory(patch):
         if self.has_changed(key):
             await original(self, key)
 
-    original = cache.Cache._write_or_check
-    patch(cache.Cache, "_write_or_check", write)
+    original = cache.RowCache._write_or_check
+    patch(cache.RowCache, "_write_or_check", write)
 
 
 def answer_before_the_store_confirms(patch):
-    async def later(self, turn):
+    async def later(self, use):
         with suppress(StoreError):
-            await original(self, turn)
-        self.leave(turn)
+            await original(self, use)
+        self.leave(use)
 
-    async def confirm(self, turn):
-        turn.users += 1
-        self._app.spawn(later(self, turn))
+    async def confirm(self, use):
+        use.users += 1
+        self._app.spawn(later(self, use))
 
-    original = cache.Cache.confirm
-    patch(cache.Cache, "confirm", confirm)
+    original = cache.RowCache.confirm
+    patch(cache.RowCache, "confirm", confirm)
 
 
 def let_overlapping_calls_go_on_after_a_failure(patch):
-    async def confirm(self, turn):
+    async def confirm(self, use):
         try:
-            await original(self, turn)
+            await original(self, use)
         except StoreError:
-            self.forget(turn.key)
-            turn.error = ""
+            self.forget(use.key)
+            use.error = ""
             with suppress(StoreError):
-                self.install(await self.store.get(self.space, turn.key))
+                self.install(await self.store.get(self.space, use.key))
             raise
 
-    original = cache.Cache.confirm
-    patch(cache.Cache, "confirm", confirm)
+    original = cache.RowCache.confirm
+    patch(cache.RowCache, "confirm", confirm)
 
 
 def let_one_write_confirm_calls_that_end_during_it(patch):
-    async def confirm(self, turn):
-        await original(self, turn)
-        turn.confirmed = turn.finished
+    async def confirm(self, use):
+        await original(self, use)
+        use.confirmed = use.finished
 
-    original = cache.Cache.confirm
-    patch(cache.Cache, "confirm", confirm)
+    original = cache.RowCache.confirm
+    patch(cache.RowCache, "confirm", confirm)
 
 
 def send_entries_without_a_mark(patch):
@@ -265,11 +265,11 @@ def send_entries_without_a_mark(patch):
 
 
 def send_no_rows_at_a_rollback(patch):
-    patch(dicts.StoredDicts, "_for_storeless", lambda *_: {})
+    patch(release.Release, "_for_storeless", lambda *_: {})
 
 
 def use_marked_rows_whose_entries_were_deleted(patch):
-    patch(cache.Cache, "_withholds", lambda self, row: False)
+    patch(cache.RowCache, "_withholds", lambda self, row: False)
 
 
 def accept_entries_without_storing_them(patch):

@@ -16,8 +16,8 @@ import gossip
 import gossip.sim
 from gossip._app import limits
 from gossip._app.entries.stored import storeless
-from gossip._app.entries.stored.loader import Loader
-from gossip._app.entries.stored.stored_dict import _for_each
+from gossip._app.entries.stored.loader import RowLoader
+from gossip._app.entries.stored.slices import for_each
 from gossip._app.ownership.gunicorn import Siblings
 from gossip._app.values.codec import pack, unpack
 from gossip._store.location import full_space
@@ -555,7 +555,7 @@ async def test_a_deletion_in_a_rollback_survives_a_crash_of_all_right_after_the_
     await count((await pool.add())[0], "ab")
     del (await replace(pool, storeless_counter)).views["a"]
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Loader, "has_work", lambda _: False)  # the marked row is not read yet
+        patch.setattr(RowLoader, "has_work", lambda _: False)  # the marked row is not read yet
         await replace(pool, counter)
     assert model_at(URL).rows(SPACE)[b"a"].mark
     await restart(pool)
@@ -776,7 +776,7 @@ async def test_a_call_without_a_key_says_whether_it_ran_while_the_store_fails(
     [worker] = await Pool(world, program).add()
     await worker.run(lambda d: d.update(k=1))
     if fault == "slow":
-        monkeypatch.setattr(Loader, "load", lambda *_, **__: asyncio.sleep(60))
+        monkeypatch.setattr(RowLoader, "load", lambda *_, **__: asyncio.sleep(60))
     else:
         model_at(URL).fail(fault)
     if fault == "down":  # so that a row must be read
@@ -853,7 +853,7 @@ async def test_a_leaver_that_has_not_loaded_its_rows_waits_for_a_successor_witho
 ):
     pool = Pool(world, counter)
     await count((await pool.add())[0])
-    monkeypatch.setattr(Loader, "has_work", lambda _: False)
+    monkeypatch.setattr(RowLoader, "has_work", lambda _: False)
     old, other = await restart(pool)
     pool.kill(other)
     await asyncio.sleep(5)
@@ -882,20 +882,20 @@ async def test_work_on_many_keys_ends_early_only_if_a_whole_slice_fails(
         if key in failing:
             raise KeyError(key)
 
-    [outcome] = await asyncio.gather(_for_each([*"abcde"], bool, work), return_exceptions=True)
+    [outcome] = await asyncio.gather(for_each([*"abcde"], bool, work), return_exceptions=True)
     assert keys == [*tried]
     assert outcome.args == (failing[0],) if failing else outcome == keys
 
 
 @gossip.sim.test(seeds=1)
 async def test_a_member_loads_rows_in_the_background_only_while_it_is_active(world, monkeypatch):
-    phases, load = set(), Loader.load
+    phases, load = set(), RowLoader.load
 
     def record(self, **options):
         phases.add(self._ownership.phase)
         return load(self, **options)
 
-    monkeypatch.setattr(Loader, "load", record)
+    monkeypatch.setattr(RowLoader, "load", record)
     pool = Pool(world, counter)
     await pool.add()
     await replace(pool, counter)

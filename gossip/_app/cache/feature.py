@@ -28,7 +28,7 @@ from uuid import UUID
 from gossip._app import limits
 from gossip._app.cache.loader import Loader
 from gossip._app.cache.spec import CacheSpec
-from gossip._app.cache.store import Store
+from gossip._app.cache.store import ValueStore
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
 from gossip._app.messages import Peer
@@ -72,7 +72,7 @@ class Caches(Feature[CacheSpec]):
         if declaration.value is not None:
             self._ownership.add(name)
 
-    def _all_stores(self) -> list[Store]:
+    def _all_stores(self) -> list[ValueStore]:
         return [*self.stores.values(), *self._loader.originals.values()]
 
     # Startup and shutdown, and tracking which members have a session.
@@ -291,7 +291,7 @@ class Caches(Feature[CacheSpec]):
         return max(found, key=lambda each: each["cached"], default={})
 
 
-def _drop_from(store: Store, spec: CacheSpec, key: bytes) -> None:
+def _drop_from(store: ValueStore, spec: CacheSpec, key: bytes) -> None:
     try:
         store.drop(spec.keys.decode(key))
     except (ArgumentError, TypeError):  # ALL_KEYS, or the key of another version of the app

@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 from gossip._app import limits
 from gossip._app.cache.recursion import loading
 from gossip._app.cache.spec import CacheSpec
-from gossip._app.cache.store import Entry, Store
+from gossip._app.cache.store import Entry, ValueStore
 from gossip._app.context import AppContext
 from gossip._app.execution import wrappers
 from gossip._app.execution.thread_limit import ThreadLimit
@@ -62,8 +62,8 @@ class Loader:
         self._fetches = 0
         self.threads = Threads(app)
         self._thread_limits: defaultdict[str, ThreadLimit] = defaultdict(ThreadLimit)
-        self.stores: dict[str, Store] = {}
-        self.originals: dict[str, Store] = {}
+        self.stores: dict[str, ValueStore] = {}
+        self.originals: dict[str, ValueStore] = {}
         self.fetched_by: set[str] = set()
         for spec in declared.values():
             self.add(spec)
@@ -71,9 +71,9 @@ class Loader:
     def add(self, spec: CacheSpec) -> None:
         load = partial(self._call, spec)
         if spec.value is not None:
-            self.originals[spec.name] = Store(self._app, spec, load)
+            self.originals[spec.name] = ValueStore(self._app, spec, load)
             load = partial(self._copy, spec, spec.value)
-        self.stores[spec.name] = Store(self._app, spec, load)
+        self.stores[spec.name] = ValueStore(self._app, spec, load)
 
     async def _call(self, spec: CacheSpec, key: Any) -> Entry:
         expires = time.monotonic() + spec.ttl

@@ -44,7 +44,7 @@ class _Load:
         return self.early or self.dropped
 
 
-class Store:
+class ValueStore:
     """A size-limited map of cached values.
 
     It evicts by the second-chance algorithm, which approximates LRU. A hit only sets a flag and

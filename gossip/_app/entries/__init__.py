@@ -1,8 +1,9 @@
 """The entries of `handover` dicts.
 
 * `handover.py` connects the dicts to the owners of their keys, and `group.py` is the interface of
-  one dict. `memory.py` implements it without a store, and `stored/` with one.
+  one dict. `memory.py` implements it without a store, and `stored/` with one. `roles.py` says
+  which members have a store.
 * `entries.py` encodes and decodes entries, by the type that `entry_type.py` finds.
 * Without a store, `mover.py` sends entries, with `receivers.py` and `parts.py`, and `expiry.py`
-  deletes them.
+  deletes them. `pauses.py` says when they are outdated.
 """

@@ -1,41 +1,136 @@
-"""The functions whose keys have the same owners, and their entries."""
+"""The functions whose keys have the same owners, and the interface to their entries."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TypeVar
 
 from gossip._app.context import AppContext
 from gossip._app.entries.entries import Entries
-from gossip._app.entries.expiry import Expiry
-from gossip._app.entries.gate import Gate
 from gossip._app.functions.spec import FunctionSpec
+from gossip._app.metrics import Metrics
+from gossip._app.ownership.feature import Ownership
+
+G = TypeVar("G", bound="Group")
 
 
-class Group:
-    """The functions that share a `handover` dict, or one function without any.
+class Group(ABC):
+    """The functions that share a `handover` dict, or one function without any. Its entries are
+    only in memory (`MemoryGroup`), or in a store (`StoredGroup`).
 
     Attributes:
+        name: that of the first function, which stands for all in the `Ownership`.
         running: how many calls run for each key.
-        gate: None unless the entries are in a store.
+        sent: how many entries it has sent to other members.
         expire_after: the longest that one of the functions declares.
-        expiry: None if the entries do not expire, or are in a store.
     """
 
-    def __init__(self, app: AppContext, specs: list[FunctionSpec]) -> None:
-        self.names = [spec.name for spec in specs]
+    def __init__(self, app: AppContext, specs: list[FunctionSpec], ownership: Ownership) -> None:
+        self.app, self.ownership = app, ownership
+        self.name, self.names = specs[0].name, [spec.name for spec in specs]
         self.has_dict = specs[0].handover is not None
         values = {} if specs[0].handover is None else specs[0].handover
         codec = max((spec.entry_type for spec in specs), key=lambda each: each.rank).codec
-        self.entries = Entries(app, self.names[0], values, codec)
+        self.entries = Entries(app, self.name, values, codec)
         self.running: dict[bytes, int] = {}
-        self.gate: Gate | None = None
         self.sent = 0
         self.expire_after = max(filter(None, (spec.expire_after for spec in specs)), default=None)
-        self.expiry = None
-        if self.expire_after and app.serve and app.store is None:
-            self.expiry = Expiry(app, self.entries, self.expire_after, self.running)
+
+    def owner(self, key: bytes) -> str | None:
+        return self.ownership.view.servers(self.name).owner(key)
+
+    def is_mine(self, key: bytes) -> bool:
+        """Whether this member ranks first for the key."""
+        return self.ownership.view.servers(self.name).owner(key) == self.app.local.name
+
+    def other_owner(self, key: bytes) -> str | None:
+        """The owner of a key, if that is another member and no call runs for the key here."""
+        owner = self.owner(key)
+        return None if owner == self.app.local.name or key in self.running else owner
+
+    # Calls.
+
+    def may_run(self, key: bytes) -> bool:
+        return self.ownership.owns(self.name, key)
+
+    def begin_call(self, key: bytes) -> None:
+        self.running[key] = self.running.get(key, 0) + 1
+        self.ownership.hold(self.name, key)
+
+    @abstractmethod
+    def run(
+        self, key: bytes | None, nested: bool, start_by: float, call: Callable[[], Awaitable[bytes]]
+    ) -> Awaitable[bytes]:
+        """Awaits `call` when the dict has the entry of `key`, or all entries of this member.
+        Returns the response once what the call has read and changed is kept.
+
+        Args:
+            nested: whether a caller of this call holds the key.
+            start_by: the monotonic time after which `call` must not begin.
+
+        Raises:
+            UnavailableError: `call` did not run.
+            RequestError: it ran, and its changes may or may not be kept.
+        """
+
+    def end_call(self, key: bytes, argument: object) -> None:
+        """Records the end of a call, and frees its key. If the key has moved meanwhile, it is
+        released first. `argument` is the key as it was passed to the function."""
+        self.running[key] -= 1
+        if not self.running[key]:
+            del self.running[key]
+            self.entries.after_call(key, argument, self._is_stray)
+        if self._may_have_entries() and not self.app.closed and self.other_owner(key) is not None:
+            self.app.spawn(self._release_and_free(key))
+        else:
+            self.ownership.free(self.name, key)
+
+    async def _release_and_free(self, key: bytes) -> None:
+        try:
+            await self.release_key(key, has_run=True)
+        finally:
+            self.ownership.free(self.name, key)
+
+    @abstractmethod
+    def _is_stray(self, key: bytes) -> bool:
+        """Whether the entry of this key, for which no call has run, is not going to be kept."""
+
+    @abstractmethod
+    def _may_have_entries(self) -> bool: ...
+
+    # Changes of the owners.
+
+    @abstractmethod
+    def on_change(self) -> None:
+        """Called when the view, or what the keys wait for, may have changed."""
+
+    @abstractmethod
+    async def release(self) -> None:
+        """Returns when the owners of the keys that have moved can get their entries."""
+
+    @abstractmethod
+    async def release_key(self, key: bytes, *, has_run: bool = False) -> None:
+        """The same for one key. `has_run` says that a call has held it here until now."""
+
+    @abstractmethod
+    def receive(
+        self, sender: str, pairs: list[bytes], idle: tuple[float, ...]
+    ) -> bool | Awaitable[bool]:
+        """Takes a batch of encoded entries. Returns whether the sender may delete them."""
+
+    @abstractmethod
+    def needs_successor(self) -> bool:
+        """Whether a successor without a store would need anything from this member."""
+
+    @abstractmethod
+    def stats(self) -> Metrics:
+        """The metrics that only this kind of group has. Any thread may call this."""
+
+    @abstractmethod
+    def close(self) -> None: ...
 
 
-def group_with(names: list[str], groups: Iterable[Group]) -> Group | None:
+def group_with(names: list[str], groups: Iterable[G]) -> G | None:
     """The group that a peer means. Its version of the program may have other functions."""
     return next((each for each in groups if {*names} & {*each.names}), None)

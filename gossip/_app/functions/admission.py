@@ -10,12 +10,12 @@ from weakref import WeakKeyDictionary
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.entries.group import Group
-from gossip._app.entries.handover import Handover
 from gossip._app.functions.call_queue import CallQueue
 from gossip._app.functions.responses import MOVED, REFUSED, not_now
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
 from gossip._app.metrics import Histogram
+from gossip._app.ownership.feature import Ownership
 
 
 class Served:
@@ -38,8 +38,8 @@ class Admission:
     """A call begins when this member owns its key, its function is below its `concurrency`, and
     its caller has read the earlier responses. Each function has its own limits on waiting calls."""
 
-    def __init__(self, app: AppContext, handover: Handover) -> None:
-        self._app, self._may_run, self._ownership = app, handover.may_run, handover.ownership
+    def __init__(self, app: AppContext, ownership: Ownership) -> None:
+        self._app, self._ownership = app, ownership
         self._draining: WeakKeyDictionary[Peer, asyncio.Lock] = WeakKeyDictionary()
 
     def admit_now(self, served: Served, peer: Peer, key: bytes | None, now: float) -> bool:
@@ -47,7 +47,7 @@ class Admission:
         return (
             now - self._app.dispatched_at < limits.BATCH_OF_CALLS_SECONDS
             and self._ownership.phase != "draining"
-            and (key is None or self._may_run(served.group, key))
+            and (key is None or served.group.may_run(key))
             and not peer.congested
             and served.queue.enter_now()
         )
@@ -88,7 +88,7 @@ class Admission:
         try:
             async with asyncio.timeout(start_by - monotonic()):
                 while monotonic() < start_by:
-                    while key is not None and not self._may_run(group, key):
+                    while key is not None and not group.may_run(key):
                         waits_for = "key"
                         if ownership.view.servers(name).owner(key) != self._app.local.name:
                             ownership.send_list(peer.name)  # the caller may not know the owner
@@ -99,7 +99,7 @@ class Admission:
                         await self._drain(peer)
                     waits_for = "place"
                     await served.queue.enter(deadline)
-                    ready = key is None or self._may_run(group, key)
+                    ready = key is None or group.may_run(key)
                     if ready and not peer.congested and monotonic() < start_by:
                         return None
                     served.queue.leave()

@@ -70,22 +70,19 @@ class Executor:
 
     def __init__(self, app: AppContext, declared: Mapping[str, FunctionSpec]) -> None:
         self._app = app
-        self.served: dict[str, Served] = {}
-        sharing: dict[int, list[FunctionSpec]] = {}
-        for spec in declared.values():
-            sharing.setdefault(id(spec if spec.handover is None else spec.handover), []).append(
-                spec
-            )
-        groups = [Group(app, specs) for specs in sharing.values()]
-        for group, specs in zip(groups, sharing.values(), strict=True):
-            self.served |= {spec.name: Served(spec, group) for spec in specs}
-        self.handover = Handover(app, groups)
+        self.handover = Handover(app, declared.values())
+        groups = self.handover.groups
+        self.served = {name: Served(spec, groups[name]) for name, spec in declared.items()}
         self._ownership = self.handover.ownership
-        self._admission = Admission(app, self.handover)
+        self._admission = Admission(app, self._ownership)
         self.calls = 0
         self._ids = itertools.count()
         self._holds: dict[bytes, tuple[Group, bytes]] = {}  # by the ID of the running call
         self._threads, self._deadlines = Threads(app), Deadlines(app.loop)
+
+    def add(self, spec: FunctionSpec) -> None:
+        self.handover.add(spec)
+        self.served[spec.name] = Served(spec, self.handover.groups[spec.name])
 
     def close(self) -> None:
         self._threads.close()
@@ -162,7 +159,7 @@ class Executor:
                     return refusal
             held: Chain = [*callers]
             if key is not None:
-                self.handover.begin_call(group, key)
+                group.begin_call(key)
                 id, app, member = b"%d" % next(self._ids), self._app.name, self._app.local.name
                 self._holds[id] = group, key
                 held += (app, name, key, member), (app, "", id, member)
@@ -172,11 +169,8 @@ class Executor:
                 tracing.restore(trace)
             try:
                 call = call or signature.decode(data)
-                if group.gate is None:
-                    return await self._run(served, *call, deadline)
                 run = partial(self._run, served, *call, deadline)
-                left = start_by - monotonic()
-                return await group.gate.run(key, nested, self._app.loop.time() + left, run)
+                return await group.run(key, nested, start_by, run)
             except UnavailableError as error:
                 reason = str(error).encode(errors="replace")
                 return REFUSED + reason if monotonic() < start_by else not_now(reason)
@@ -190,7 +184,7 @@ class Executor:
                     served.queue.leave()
                 if key is not None:
                     del self._holds[id]
-                    self.handover.end_call(group, key, argument)
+                    group.end_call(key, argument)
         finally:
             self.calls -= 1
             if not self.calls and self._ownership.phase == "draining":

@@ -16,11 +16,9 @@ from typing import Any, NamedTuple
 
 from gossip._app import limits
 from gossip._app.context import AppContext
-from gossip._app.entries.group import Group
 from gossip._app.execution import tracing
 from gossip._app.feature import Feature
 from gossip._app.functions import responses
-from gossip._app.functions.admission import Served
 from gossip._app.functions.callee import Callee
 from gossip._app.functions.executor import CHAIN, Executor, held_by_callers
 from gossip._app.functions.responses import MOVED, NOT_NOW, REFUSED
@@ -73,9 +71,8 @@ class Calls(Feature[FunctionSpec]):
         return None if declaration.handover is None else "it has a handover dict"
 
     def declare(self, name: str, declaration: FunctionSpec) -> None:
-        self._seconds[name], group = Histogram(), Group(self.app, [declaration])
-        self._executor.served[name] = Served(declaration, group)
-        self._executor.handover.add(group)
+        self._seconds[name] = Histogram()
+        self._executor.add(declaration)
 
     async def drain(self) -> None:
         await self._ownership.drain()
@@ -101,16 +98,13 @@ class Calls(Feature[FunctionSpec]):
                 "waiting": served.waiting,
                 "refused_total": served.refused,
             }
-            if served.spec.handover is not None and name == served.group.names[0]:
+            if served.spec.handover is not None and name == served.group.name:
                 metrics["entries"] = len(served.group.entries.values)
                 metrics["entries_unread"] = len(served.group.entries.unread)
                 metrics["entries_sent_total"] = served.group.sent
                 metrics["entries_received_total"] = served.group.entries.received
                 metrics["entries_discarded_total"] = served.group.entries.discarded
-                if served.group.expiry is not None:
-                    metrics["entries_expired_total"] = served.group.expiry.expired
-                if served.group.gate is not None:
-                    metrics |= served.group.gate.stats()
+                metrics |= served.group.stats()
             stats[name] = metrics
         return stats
 
@@ -142,11 +136,11 @@ class Calls(Feature[FunctionSpec]):
         if spec.name in self._ownership.unannounced:
             seconds = min(spec.timeout, limits.FLUSH_SECONDS)
             await self.app.until(lambda: spec.name not in self._ownership.unannounced, seconds)
-        self._ownership.refresh()  # a member that only calls has waited for no view
+        view = self._ownership.latest_view()  # a member that only calls has waited for none
         known = self._ownership.members.known
         members = sorted(
             member
-            for member, role in self._ownership.view.roles.items()
+            for member, role in view.roles.items()
             if role.phase == "active"
             and any(spec.name in group for group in role.groups)
             and (member not in known or known[member].met)

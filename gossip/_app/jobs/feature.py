@@ -11,7 +11,7 @@ from gossip._app.feature import Feature
 from gossip._app.jobs.grouped import GroupedJobs
 from gossip._app.jobs.history import History
 from gossip._app.jobs.owned import OwnedJobs
-from gossip._app.jobs.runner import Runner
+from gossip._app.jobs.runner import JobRunner
 from gossip._app.jobs.spec import JobSpec
 from gossip._app.jobs.watchdog import Watchdog
 from gossip._app.messages import Peer
@@ -26,7 +26,7 @@ class Jobs(Feature[JobSpec]):
     def __init__(self, app: AppContext, declared: Mapping[str, JobSpec]) -> None:
         super().__init__(app, declared)
         specs = declared.values() if app.serve else ()
-        self._jobs = {spec.name: Runner(app, spec, self._publish) for spec in specs}
+        self._jobs = {spec.name: JobRunner(app, spec, self._publish) for spec in specs}
         self._watchdogs: list[Watchdog] = []
         self._history = app.message("job.history", self._on_history)
         self._owned: OwnedJobs | None = None
@@ -45,7 +45,7 @@ class Jobs(Feature[JobSpec]):
     def declare(self, name: str, declaration: JobSpec) -> None:
         if not self.app.serve or any(job.stopping for job in self._jobs.values()):
             return
-        job = self._jobs[name] = Runner(self.app, declaration, self._publish)
+        job = self._jobs[name] = JobRunner(self.app, declaration, self._publish)
         if self._owned is None:
             self._owned = OwnedJobs(self.app, {name: job})
             self.parts += [self._owned.ownership, self._owned]
@@ -78,11 +78,11 @@ class Jobs(Feature[JobSpec]):
         for job in self._jobs.values():
             self._send_history(peer, job)
 
-    def _publish(self, job: Runner) -> None:
+    def _publish(self, job: JobRunner) -> None:
         for peer in [*self.peers.values()]:
             self._send_history(peer, job)
 
-    def _send_history(self, peer: Peer, job: Runner) -> None:
+    def _send_history(self, peer: Peer, job: JobRunner) -> None:
         if job.history.begun is not None and self.app.protocols.get(peer.name, 1) > 1:
             self._history.send(peer, job.name, job.history)
 

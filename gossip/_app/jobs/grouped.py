@@ -19,7 +19,7 @@ from typing import Any
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
-from gossip._app.jobs.runner import Runner
+from gossip._app.jobs.runner import JobRunner
 from gossip._app.jobs.slots import Ranges, Slots
 from gossip._app.jobs.spec import Group
 from gossip._app.values.codec import Codec
@@ -29,12 +29,12 @@ from gossip.errors import ArgumentError, ClosedError, GossipError, RequestError,
 _RANGES = Codec(Ranges, "the slots of a job")
 
 
-class GroupedJobs(Feature[Runner]):
+class GroupedJobs(Feature[JobRunner]):
     """The jobs with a group."""
 
     kind = "job.group"
 
-    def __init__(self, app: AppContext, declared: Mapping[str, Runner]) -> None:
+    def __init__(self, app: AppContext, declared: Mapping[str, JobRunner]) -> None:
         super().__init__(app, declared)
         source, *others = (job.spec.group for job in declared.values())
         # Two groups on one node would compete for the same member tag and data directory.
@@ -72,7 +72,7 @@ class GroupedJobs(Feature[Runner]):
         """Only the holder of the lead knows who runs a job."""
         return self.app.node.name if name in self._led else None
 
-    async def _serve(self, job: Runner) -> None:
+    async def _serve(self, job: JobRunner) -> None:
         key, task = f"jobs/{self.app.name}/{job.name}", asyncio.current_task()
         while not job.stopping:
             self._waiting.add(task)
@@ -92,7 +92,7 @@ class GroupedJobs(Feature[Runner]):
                 job.alert(f"pauses: {error}")
                 await self.app.until(lambda: job.stopping, limits.JOB_RETRY_SECONDS)
 
-    async def _run_slots(self, job: Runner, key: str, lead: object) -> None:
+    async def _run_slots(self, job: JobRunner, key: str, lead: object) -> None:
         job.slots = stored = await self._read(key)
         if not stored.ranges:
             job.begin()

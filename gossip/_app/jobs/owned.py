@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
-from gossip._app.jobs.runner import Runner
+from gossip._app.jobs.runner import JobRunner
 from gossip._app.jobs.schedule import now
 from gossip._app.jobs.slots import Ranges, Slots, check_slot
 from gossip._app.messages import Peer
@@ -47,12 +47,12 @@ class Vote(NamedTuple):
     slots: Slots = Slots()
 
 
-class OwnedJobs(Feature[Runner]):
+class OwnedJobs(Feature[JobRunner]):
     """The jobs without a group."""
 
     kind = "job.claims"
 
-    def __init__(self, app: AppContext, declared: Mapping[str, Runner]) -> None:
+    def __init__(self, app: AppContext, declared: Mapping[str, JobRunner]) -> None:
         super().__init__(app, declared)
         self.ownership = Ownership(
             app,
@@ -78,7 +78,7 @@ class OwnedJobs(Feature[Runner]):
         self._stopped = 0
         self._loops: list[asyncio.Task[None]] = []
 
-    def declare(self, name: str, declaration: Runner) -> None:
+    def declare(self, name: str, declaration: JobRunner) -> None:
         self.declared = {**self.declared, name: declaration}
         self.ownership.add(name)
         if self._loops:  # it has started
@@ -110,7 +110,7 @@ class OwnedJobs(Feature[Runner]):
 
     # Claiming and running slots, which only the job's owner does.
 
-    async def _serve(self, job: Runner) -> None:
+    async def _serve(self, job: JobRunner) -> None:
         name, key, stored = job.name, key_bytes(job.name), self._stored
 
         def owns() -> bool:
@@ -141,7 +141,7 @@ class OwnedJobs(Feature[Runner]):
                     await asyncio.wait([run])
             self.ownership.free(name, key)
 
-    async def _win(self, job: Runner, slot: int) -> bool:
+    async def _win(self, job: JobRunner, slot: int) -> bool:
         name, claim = job.name, Claim(slot, self.app.node.name)
         self._claims[name], job.slots = claim, job.slots.with_slot(job.spec.schedule, slot)
         if self._stored is not None and self._without_store.isdisjoint(self._voters(name)):

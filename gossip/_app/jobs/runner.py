@@ -23,7 +23,7 @@ from gossip._app.metrics import Histogram, Metrics
 _log = logging.getLogger("gossip")
 
 
-class Runner:
+class JobRunner:
     """One job in a running app.
 
     Args:
@@ -37,7 +37,9 @@ class Runner:
         error: why the store does not accept this member's claims right now; else empty.
     """
 
-    def __init__(self, app: AppContext, spec: JobSpec, publish: Callable[[Runner], None]) -> None:
+    def __init__(
+        self, app: AppContext, spec: JobSpec, publish: Callable[[JobRunner], None]
+    ) -> None:
         self._app, self.spec, self.name, self._publish = app, spec, spec.name, publish
         self.since = now()
         self.slots, self.history = Slots(), History()

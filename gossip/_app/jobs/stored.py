@@ -13,7 +13,7 @@ from typing import NamedTuple
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.jobs.history import History
-from gossip._app.jobs.runner import Runner
+from gossip._app.jobs.runner import JobRunner
 from gossip._app.jobs.schedule import now
 from gossip._app.jobs.slots import Ranges, Slots
 from gossip._app.ownership.view import key_bytes
@@ -40,27 +40,27 @@ class _UnreadableRow(Exception):
 
 
 class StoredJobs:
-    """The rows of an app's jobs. An error of the store is kept in `Runner.error`, not raised."""
+    """The rows of an app's jobs. An error of the store is kept in `JobRunner.error`, not raised."""
 
     def __init__(self, app: AppContext, store: Store) -> None:
         self._app, self._store, self._space = app, store, f"jobs/{app.name}"
         self._id = int.from_bytes(os.urandom(7))
         self._saved: dict[str, History] = {}
 
-    def is_behind(self, job: Runner) -> bool:
+    def is_behind(self, job: JobRunner) -> bool:
         """Whether a run has ended since this member last synced the job."""
         return job.name in self._saved and job.history.ended != self._saved[job.name].ended
 
-    async def sync(self, job: Runner) -> bool:
+    async def sync(self, job: JobRunner) -> bool:
         """Merges what the row and this member know, into both. Returns whether that worked."""
         return await self._try(job, None) is not None
 
-    async def save_history(self, job: Runner) -> None:
+    async def save_history(self, job: JobRunner) -> None:
         """For a stopping member, whose last run may not be in the row yet."""
         if self.is_behind(job):
             await self.sync(job)
 
-    async def claim(self, job: Runner, slot: int, owns: Callable[[], bool]) -> bool:
+    async def claim(self, job: JobRunner, slot: int, owns: Callable[[], bool]) -> bool:
         """Returns whether this member may run the slot. While the store fails, it tries again for
         as long as the slot may run here."""
         while (won := await self._try(job, slot)) is None:
@@ -72,7 +72,7 @@ class StoredJobs:
             await self._app.until(lambda: job.stopping, limits.JOB_RETRY_SECONDS)
         return won
 
-    async def _try(self, job: Runner, slot: int | None) -> bool | None:
+    async def _try(self, job: JobRunner, slot: int | None) -> bool | None:
         """Returns the result of `_update`, or None if the store fails."""
         while True:
             try:
@@ -88,7 +88,7 @@ class StoredJobs:
             job.error = ""
             return won
 
-    async def _update(self, job: Runner, slot: int | None) -> bool:
+    async def _update(self, job: JobRunner, slot: int | None) -> bool:
         """Syncs the job, and claims the slot if one is given. Returns whether it has won."""
         key = key_bytes(job.name)
         row = await self._store.get(self._space, key)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.jobs.history import Run
-from gossip._app.jobs.runner import Runner
+from gossip._app.jobs.runner import JobRunner
 from gossip._app.jobs.schedule import now
 from gossip._app.metrics import Description
 
@@ -25,7 +25,7 @@ class Watchdog:
         late_seconds: for how long the slot has been due, once that is more than `grace`; else 0.
     """
 
-    def __init__(self, app: AppContext, job: Runner, owner: Callable[[str], str | None]) -> None:
+    def __init__(self, app: AppContext, job: JobRunner, owner: Callable[[str], str | None]) -> None:
         self._app, self.job, self._owner = app, job, owner
         self._since = job.since
         self._due, self._checks = 0, 0

@@ -158,6 +158,11 @@ class Ownership(Feature[None]):
         """The member for which a key of this member waits."""
         return self.waits.awaited(self._group_of[name][0], key) if self.waits else None
 
+    def latest_view(self) -> View:
+        """The view after all messages that have arrived. Use it to refuse a peer's request."""
+        self.refresh()
+        return self.view
+
     def describe_key(self, name: str, key: bytes) -> Description:
         """The owner of a key and, if that is this member, the member that it still waits for."""
         owner = self.view.servers(name).owner(key)
@@ -428,8 +433,7 @@ class Ownership(Feature[None]):
         self._timer = self.app.loop.call_at(when, on_timer)
 
     def refresh(self) -> None:
-        """Applies the messages that have arrived so far. Call it before you refuse a peer's request
-        because of the view."""
+        """Applies the messages that have arrived so far."""
         if not self._outdated or self.app.closed or self.app.node_is_closed:
             return
         self._outdated, self._refreshed = False, self.app.loop.time()

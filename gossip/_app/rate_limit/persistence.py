@@ -89,8 +89,7 @@ class Persistence(Feature[None]):
 
     async def _find_orphans(self) -> list[int]:
         logs = await self._logs.ids()
-        self._owners.refresh()
-        members = {role.id for role in self._owners.view.roles.values()}
+        members = {role.id for role in self._owners.latest_view().roles.values()}
         now = self.app.loop.time()
         self._orphans = {log: self._orphans.get(log, now) for log in logs if log not in members}
         return [*self._orphans]

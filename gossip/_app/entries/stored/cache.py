@@ -48,7 +48,7 @@ class Known(NamedTuple):
 ABSENT = Known()
 
 
-class Turn:
+class KeyInUse:
     """The calls that overlap on one key. They share one entry, so after an `error` all fail.
 
     Attributes:
@@ -72,7 +72,7 @@ def pairs_of(row: Row) -> list[bytes]:
     raise WrongTypeError("it is no list of entries")
 
 
-class Cache:
+class RowCache:
     """Use it only on the node's loop. Its coroutines raise StoreError.
 
     Args:
@@ -89,7 +89,7 @@ class Cache:
         unsent: the keys whose rows this member may have marked, though their entries did not go.
         has_met_storeless: whether such members have served beside this one, or have sent entries
             to an earlier one. Unless they send the entry of a marked row, they have deleted it.
-        turns: the keys that are in use.
+        in_use: the keys that are in use.
         page_size: how many rows to read at once, so that large ones delay no call.
         conflicts: how often another member had changed a row.
         expired: how many entries `expire` has deleted.
@@ -117,7 +117,7 @@ class Cache:
         self.marked: set[bytes] = set()
         self.unsent: set[bytes] = set()
         self.has_met_storeless = False
-        self.turns: dict[bytes, Turn] = {}
+        self.in_use: dict[bytes, KeyInUse] = {}
         self.page_size = 8
         self.conflicts = self.expired = 0
         self._contended_until = 0.0
@@ -134,63 +134,65 @@ class Cache:
 
     # The steps of a call.
 
-    async def enter(self, key: bytes, start_by: float | None = None, nested: bool = True) -> Turn:
+    async def enter(
+        self, key: bytes, start_by: float | None = None, nested: bool = True
+    ) -> KeyInUse:
         """Loads the entry, unless a call has read it in this view. Match it with `leave`.
 
         Raises:
             TimeoutError: `start_by`, a time of the loop, has passed.
         """
-        while (turn := self.turns.get(key)) is not None and turn.error:
-            if nested:  # the turn cannot end before this call does
-                raise StoreError(turn.error)
+        while (use := self.in_use.get(key)) is not None and use.error:
+            if nested:  # the key stays in use until this call ends
+                raise StoreError(use.error)
             async with asyncio.timeout_at(start_by):
                 await self._app.changed.wait()
-        if turn is None:
+        if use is None:
             loaded = self.known.get(key, ABSENT).view == self._view()
             if loaded and self._contended_until:
                 loaded = self._app.loop.time() >= self._contended_until
-            turn = self.turns[key] = Turn(key, loaded)
+            use = self.in_use[key] = KeyInUse(key, loaded)
             if key in self.defaults:
-                turn.default = self._encode_default(key)
-        turn.users += 1
-        if not turn.loaded:
+                use.default = self._encode_default(key)
+        use.users += 1
+        if not use.loaded:
             try:
-                async with asyncio.timeout_at(start_by), turn.lock:
-                    await self._load(turn)
+                async with asyncio.timeout_at(start_by), use.lock:
+                    await self._load(use)
             except BaseException:
-                self.leave(turn)
+                self.leave(use)
                 raise
-        return turn
+        return use
 
-    async def _load(self, turn: Turn) -> None:
-        if not turn.loaded:
+    async def _load(self, use: KeyInUse) -> None:
+        if not use.loaded:
             await self.open()
-            view, version = self._view(), self.known.get(turn.key, ABSENT).version
-            row = await self.store.get(self.space, turn.key, version)
-            if row.mark and not self._is_mine(turn.key):
+            view, version = self._view(), self.known.get(use.key, ABSENT).version
+            row = await self.store.get(self.space, use.key, version)
+            if row.mark and not self._is_mine(use.key):
                 raise StoreError("it has gone to a member without a store")
             self.install(row, view)
-            turn.loaded = True
+            use.loaded = True
 
-    async def confirm(self, turn: Turn) -> None:
+    async def confirm(self, use: KeyInUse) -> None:
         """Returns when the store has the entry as it is now, or as a later call has left it."""
-        turn.finished = ticket = turn.finished + 1
-        async with turn.lock:
-            if turn.confirmed >= ticket:
+        use.finished = ticket = use.finished + 1
+        async with use.lock:
+            if use.confirmed >= ticket:
                 return
-            if turn.error:
-                raise StoreError(turn.error)
-            finished = turn.finished
+            if use.error:
+                raise StoreError(use.error)
+            finished = use.finished
             try:
-                await self._write_or_check(turn.key)
+                await self._write_or_check(use.key)
             except BaseException as error:
-                turn.error = str(error) or "the write was cancelled"
+                use.error = str(error) or "the write was cancelled"
                 if isinstance(error, Conflict):
                     self.conflicts += 1
                     self._contended_until = self._app.loop.time() + limits.CONTENDED_SECONDS
                 raise
-            turn.confirmed = finished
-            self.defaults.discard(turn.key)
+            use.confirmed = finished
+            self.defaults.discard(use.key)
 
     async def _write_or_check(self, key: bytes) -> None:
         store, known = self.store, self.known.get(key, ABSENT)
@@ -230,21 +232,21 @@ class Cache:
                 "without a store and did not come back, so it may be outdated",
             )
 
-    def leave(self, turn: Turn) -> None:
-        turn.users -= 1
-        if turn.users:
+    def leave(self, use: KeyInUse) -> None:
+        use.users -= 1
+        if use.users:
             return
-        del self.turns[turn.key]
+        del self.in_use[use.key]
         for keys in self._watchers:
-            keys.add(turn.key)
-        if turn.error:
-            self.forget(turn.key)
-            if turn.default and turn.key in self.defaults:
+            keys.add(use.key)
+        if use.error:
+            self.forget(use.key)
+            if use.default and use.key in self.defaults:
                 with suppress(ArgumentError):
-                    self._put(unpack(turn.default))
+                    self._put(unpack(use.default))
             self._app.notify()
-        if turn.error or not turn.loaded:
-            self._on_drop(turn.key)
+        if use.error or not use.loaded:
+            self._on_drop(use.key)
 
     # Entries and rows.
 
@@ -303,7 +305,7 @@ class Cache:
 
     @contextmanager
     def watch(self) -> Iterator[set[bytes]]:
-        """Collects the keys whose turns end. A row that was read meanwhile may be outdated."""
+        """Collects the keys whose use ends. A row that was read meanwhile may be outdated."""
         keys: set[bytes] = set()
         self._watchers.append(keys)
         try:
@@ -349,13 +351,13 @@ class Cache:
         return self._digest(key) != (0 if digest == _WITHHELD else digest)
 
     async def save(self, key: bytes) -> None:
-        turn = await self.enter(key)
+        use = await self.enter(key)
         try:
             # The row may have replaced the entry. A write of `used` would fail a call at its owner.
             if key in self.marked or self.has_changed(key):
-                await self.confirm(turn)
+                await self.confirm(use)
         finally:
-            self.leave(turn)
+            self.leave(use)
 
     def stamp(self, used: int = 0) -> int:
         """The `used` of a row that is used now. It is ahead, so that few reads have to write."""
@@ -373,15 +375,15 @@ class Cache:
 
     async def expire(self, key: bytes) -> None:
         """Deletes an entry that was not used. One that has no time of use gets the present one."""
-        turn = await self.enter(key)
+        use = await self.enter(key)
         try:
-            if turn.users == 1 and self.is_due(key):
+            if use.users == 1 and self.is_due(key):
                 if deletes := bool(self.known[key].used):
                     self.entries.delete(key)
-                await self.confirm(turn)
+                await self.confirm(use)
                 self.expired += deletes
         finally:
-            self.leave(turn)
+            self.leave(use)
 
 
 def _check_size(data: bytes | None) -> None:

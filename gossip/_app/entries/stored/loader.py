@@ -13,12 +13,12 @@ from contextlib import suppress
 
 from gossip._app import limits
 from gossip._app.context import AppContext
-from gossip._app.entries.stored.cache import ABSENT, Cache, Unreadable
+from gossip._app.entries.stored.cache import ABSENT, RowCache, Unreadable
 from gossip._app.ownership.feature import Ownership
 from gossip._app.ownership.view import Phase
 
 
-class Loader:
+class RowLoader:
     """Knows which rows the cache lacks, and reads them.
 
     Args:
@@ -32,7 +32,11 @@ class Loader:
     """
 
     def __init__(
-        self, app: AppContext, cache: Cache, ownership: Ownership, is_mine: Callable[[bytes], bool]
+        self,
+        app: AppContext,
+        cache: RowCache,
+        ownership: Ownership,
+        is_mine: Callable[[bytes], bool],
     ) -> None:
         self._app, self._cache, self._ownership, self._is_mine = app, cache, ownership, is_mine
         self.missing: dict[bytes, None] = {}  # a set would have to be sorted, for simulations
@@ -173,7 +177,7 @@ class Loader:
             for row in rows:
                 if not self._is_mine(row.key):
                     self.missing[row.key] = None
-                elif row.key not in used and row.key not in cache.turns:
+                elif row.key not in used and row.key not in cache.in_use:
                     with suppress(Unreadable):  # it is reported, and stays out of the dict
                         cache.install(row)
             if not some:

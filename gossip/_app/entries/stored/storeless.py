@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TypeAlias
 
 from gossip._app import limits
-from gossip._app.entries.stored.cache import RETURNED, Cache, pairs_of
+from gossip._app.entries.stored.cache import RETURNED, RowCache, pairs_of
 from gossip._app.ownership.view import key_bytes
 from gossip._app.values.codec import first_scalar, pack
 from gossip._store.limits import ROW_VALUE_BYTES_MAX
@@ -25,7 +25,7 @@ Transfer: TypeAlias = Callable[[list[bytes]], Awaitable[bool]]
 class Storeless:
     """Sends and receives the entries of one dict."""
 
-    def __init__(self, cache: Cache) -> None:
+    def __init__(self, cache: RowCache) -> None:
         self._cache, self._store = cache, cache.store
         self._sending, self._receiving = asyncio.Lock(), asyncio.Lock()
         self._returned: bool | None = None

@@ -7,13 +7,19 @@ So all keys move to the first member with a store, and move back only when the l
 
 from __future__ import annotations
 
+from gossip._app.context import AppContext
+from gossip._app.functions.spec import FunctionSpec
 from gossip._app.ownership.view import View
 
 _STORED = " stored in "
 
 
-def announced(names: list[str], store_id: str) -> list[str]:
-    return names + [name + _STORED + store_id for name in names]
+def announced(app: AppContext, specs: list[FunctionSpec]) -> list[str]:
+    """The names of a group in this member's role."""
+    names = [spec.name for spec in specs]
+    if app.store is None or specs[0].handover is None:
+        return names
+    return names + [name + _STORED + app.store.id for name in names]
 
 
 def stored_functions(view: View) -> set[str]:

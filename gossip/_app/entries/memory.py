@@ -1,0 +1,98 @@
+"""A `handover` dict without a store: each entry is only in the member that owns its key.
+
+A receiver accepts only keys that it owns in its current view. So no entry reaches a member after
+that member has released its key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from gossip._app.context import AppContext
+from gossip._app.entries.expiry import Expiry
+from gossip._app.entries.group import Group
+from gossip._app.entries.mover import Mover
+from gossip._app.entries.pauses import Pauses
+from gossip._app.functions.spec import FunctionSpec
+from gossip._app.metrics import Metrics
+from gossip._app.ownership.feature import Ownership
+from gossip._app.ownership.view import key_bytes
+from gossip.errors import ArgumentError
+
+
+class MemoryGroup(Group):
+    """See `Group`.
+
+    Attributes:
+        expiry: None if the entries do not expire.
+    """
+
+    def __init__(
+        self,
+        app: AppContext,
+        specs: list[FunctionSpec],
+        ownership: Ownership,
+        mover: Mover,
+        pauses: Pauses,
+    ) -> None:
+        super().__init__(app, specs, ownership)
+        self._mover, self._pauses = mover, pauses
+        self.expiry = None
+        if self.expire_after and app.serve:
+            self.expiry = Expiry(app, self.entries, self.expire_after, self.running)
+
+    def may_run(self, key: bytes) -> bool:
+        """If this member has just got the key back, the entry may still be on the way to the
+        member that had the key meanwhile."""
+        return self.ownership.owns(self.name, key) and not self._mover.is_sending(self, key)
+
+    def run(
+        self, key: bytes | None, nested: bool, start_by: float, call: Callable[[], Awaitable[bytes]]
+    ) -> Awaitable[bytes]:
+        return call()
+
+    def end_call(self, key: bytes, argument: object) -> None:
+        if self.expiry is not None:
+            self.expiry.use(key)
+        Group.end_call(self, key, argument)
+
+    def _is_stray(self, key: bytes) -> bool:
+        return self.other_owner(key) is not None
+
+    def _may_have_entries(self) -> bool:
+        return bool(self.entries)
+
+    def on_change(self) -> None:
+        pass
+
+    async def release(self) -> None:
+        await self._mover.move_all(self)
+
+    async def release_key(self, key: bytes, *, has_run: bool = False) -> None:
+        await self._mover.move_key(self, key)
+
+    def receive(self, sender: str, pairs: list[bytes], idle: tuple[float, ...]) -> bool:
+        owner_of, entries = self.ownership.latest_view().servers(self.name).owner, []
+        read, own = self.entries.read, self.app.local.name
+        for data in pairs:
+            try:
+                entry = read(data)
+                if owner_of(key_bytes(entry[0])) != own:
+                    return False
+                entries.append(entry)
+            except ArgumentError as error:
+                self.entries.discard(sender, str(error))
+        if self.expiry is not None:
+            self.expiry.arrive([key for key, _ in entries], idle)
+        self.entries.add(sender, entries, replace=self._pauses.is_stale())
+        return True
+
+    def needs_successor(self) -> bool:
+        return bool(self.entries)
+
+    def stats(self) -> Metrics:
+        return {} if self.expiry is None else {"entries_expired_total": self.expiry.expired}
+
+    def close(self) -> None:
+        if count := len(self.entries) + self._mover.unconfirmed(self):
+            self.app.warn(f"stops, and no member took over {count} entries of {self.name}")

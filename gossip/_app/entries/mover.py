@@ -1,0 +1,220 @@
+"""Sends the entries of dicts without a store to the owners of their keys.
+
+An entry that a call waits for is sent alone and at once. The others follow in the background, in
+batches, with a queue for each owner, so that one that hangs delays no other. An entry is skipped
+while calls run for its key, and sent when the last call ends.
+
+An entry is removed from the dict when it is sent, and is put back unless the receiver confirms it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from gossip._app import limits
+from gossip._app.context import AppContext
+from gossip._app.entries.entries import equal_keys
+from gossip._app.entries.parts import Parts
+from gossip._app.entries.receivers import Receivers
+from gossip._app.messages import Peer
+from gossip._app.ownership.feature import Ownership
+from gossip.errors import RequestError, TimeoutExpired
+
+if TYPE_CHECKING:
+    from gossip._app.entries.memory import MemoryGroup
+
+
+@dataclass(eq=False)
+class _Batch:
+    """Entries that were sent, and are not confirmed yet."""
+
+    group: MemoryGroup
+    entries: dict[Any, Any]
+    sent: float
+    task: asyncio.Task[None]
+
+
+class Mover:
+    """Sends the entries of all dicts of an app, which share the room at each receiver."""
+
+    def __init__(self, app: AppContext, ownership: Ownership, parts: Parts[..., bool]) -> None:
+        self._app, self._ownership, self._parts = app, ownership, parts
+        self._unsorted: dict[MemoryGroup, list[Any]] = {}  # keys that may have to move
+        self._queues: dict[tuple[MemoryGroup, str], list[Any]] = {}  # by the name of the owner
+        self._sorted_for = ownership.view.active
+        self._batches: dict[Peer, list[_Batch]] = {}  # oldest first
+        self._task: asyncio.Task[None] | None = None
+        self._progress = asyncio.Event()
+        self._receivers = Receivers(app, ownership.peers, self._progress.set)
+        self._call_waits = False  # for the end of a batch
+
+    def is_sending(self, group: MemoryGroup, key: bytes) -> bool:
+        """Whether the entry of this key is on its way. If so, `app.notify` follows at the end."""
+        if self._batches and self._batch_with(group, key):
+            self._call_waits = True
+            return True
+        return False
+
+    def unconfirmed(self, group: MemoryGroup) -> int:
+        batches = (batch for each in self._batches.values() for batch in each)
+        return sum(len(batch.entries) for batch in batches if batch.group is group)
+
+    # One key.
+
+    async def move_key(self, group: MemoryGroup, key: bytes) -> None:
+        """Returns when the entry of this key is at its owner, if it has to move."""
+        while True:
+            if (batch := self._batch_with(group, key)) is not None:
+                await asyncio.wait([batch.task])  # unlike `await`, this never cancels it
+                continue
+            keys = [each for each in equal_keys(key) if each in group.entries]
+            if not keys or (owner := group.other_owner(key)) is None:
+                return
+            if (peer := self._receivers.peer(owner)) is None:
+                await self._receivers.wait(owner)
+            else:
+                self._send(group, peer, keys)
+
+    def _batch_with(self, group: MemoryGroup, key: bytes) -> _Batch | None:
+        keys = equal_keys(key)
+        for batches in self._batches.values():
+            for batch in batches:
+                if batch.group is group and not batch.entries.keys().isdisjoint(keys):
+                    return batch
+        return None
+
+    # All keys.
+
+    async def move_all(self, group: MemoryGroup) -> None:
+        """Returns when all entries are at their owners, except for those of running calls."""
+        self._unsorted.pop(group, None)
+        self._queues = {at: keys for at, keys in self._queues.items() if at[0] is not group}
+        if group.entries:
+            self._move_soon(group, group.entries.keys())
+        while self._task is not None or self._batches:
+            tasks = [batch.task for batches in self._batches.values() for batch in batches]
+            await asyncio.wait([self._task] if self._task else tasks)
+
+    def _move_soon(self, group: MemoryGroup, keys: list[Any]) -> None:
+        self._unsorted.setdefault(group, []).extend(keys)
+        self._progress.set()
+        self._task = self._task or self._app.spawn(self._work())
+
+    async def _work(self) -> None:
+        """Works in short slices. If others keep the loop busy, the slices are longer, so that the
+        entries still move in time."""
+        pause, seconds = limits.WINDOW_SECONDS, limits.SLICE_SECONDS
+        try:
+            while self._unsorted or self._queues:
+                ends = time.perf_counter() + seconds
+                while (worked := self._step()) and time.perf_counter() < ends:
+                    pause = limits.WINDOW_SECONDS
+                if worked:
+                    began = time.perf_counter()
+                    await asyncio.sleep(0)
+                    is_busy = time.perf_counter() > began + 50 * limits.SLICE_SECONDS
+                    seconds = limits.SLICE_SECONDS * (4 if is_busy else 1)
+                elif self._queues:
+                    self._progress.clear()
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(pause):
+                            await self._progress.wait()
+                    pause = min(2 * pause, limits.REFUSED_SECONDS)
+        finally:
+            self._task = None
+
+    def _step(self) -> bool:
+        """Sends one batch, or else sorts some keys by owner. Returns False if it can do neither."""
+        if self._sorted_for != self._ownership.view.active:
+            self._sorted_for = self._ownership.view.active
+            for (group, _), keys in self._queues.items():
+                self._unsorted.setdefault(group, []).extend(keys)
+            self._queues.clear()
+        for (group, owner), keys in self._queues.items():
+            is_due = len(keys) >= limits.BATCH_ENTRIES or not self._unsorted
+            if (
+                is_due
+                and (peer := self._receivers.peer(owner)) is not None
+                and self._has_room(peer)
+            ):
+                self._send(group, peer, keys)
+                del self._queues[group, owner]
+                if keys:
+                    self._queues[group, owner] = keys  # the other owners come first
+                return True
+        if not self._unsorted:
+            return False
+        group, keys = next(iter(self._unsorted.items()))
+        self._sort(group, keys[-limits.BATCH_ENTRIES :])
+        del keys[-limits.BATCH_ENTRIES :]
+        if not keys:
+            del self._unsorted[group]
+        return True
+
+    def _sort(self, group: MemoryGroup, keys: list[Any]) -> None:
+        owner_of = self._ownership.view.servers(group.name).owner
+        by_owner: dict[str | None, list[Any]] = {}
+        for key, data in zip(keys, map(group.entries.key_bytes, keys), strict=True):
+            if data is not None and data not in group.running:
+                by_owner.setdefault(owner_of(data), []).append(key)
+        for owner, moved in by_owner.items():
+            if owner is not None and owner != self._app.local.name:
+                self._queues.setdefault((group, owner), []).extend(moved)
+
+    def _has_room(self, peer: Peer) -> bool:
+        """A quick receiver has two batches at a time, so that a single entry waits behind no more.
+        A busy one reads rarely, so it gets more the longer it takes."""
+        if not (batches := self._batches.get(peer)):
+            return True
+        # All members send to a newcomer. Together they must not make it slower and slower.
+        senders = 1 if self._ownership.phase == "draining" else len(self._ownership.view.roles)
+        window = 2 + (self._app.loop.time() - batches[0].sent) / (senders * limits.WINDOW_SECONDS)
+        return len(batches) + 1 <= min(window, limits.BATCHES_MAX) and not peer.congested
+
+    # Batches.
+
+    def _send(self, group: MemoryGroup, peer: Peer, keys: list[Any]) -> None:
+        """Sends the entries of the last keys, and removes those keys from the list."""
+        take, most = group.entries.take, self._parts.entry_bytes_max(peer)
+        entries, encoded, size = {}, [], 0
+        ends = time.perf_counter() + limits.SLICE_SECONDS
+        for _ in range(min(len(keys), limits.BATCH_ENTRIES)):
+            if (taken := take(key := keys.pop(), most)) is not None:
+                entries[key], data = taken
+                encoded.append(data)
+                if (size := size + len(data)) > limits.BATCH_BYTES or time.perf_counter() > ends:
+                    break
+        if entries:
+            task = self._app.spawn(self._transfer(group, peer, entries, encoded))
+            batch = _Batch(group, entries, self._app.loop.time(), task)
+            self._batches.setdefault(peer, []).append(batch)
+
+    async def _transfer(
+        self, group: MemoryGroup, peer: Peer, entries: dict[Any, Any], encoded: list[bytes]
+    ) -> None:
+        accepted = False
+        try:
+            with suppress(RequestError, TimeoutExpired):
+                seconds = limits.BATCH_SECONDS
+                idle = () if group.expiry is None else group.expiry.idle_seconds(entries)
+                accepted = await self._parts.request(peer, seconds, group.names, encoded, idle)
+        finally:
+            others = [batch for batch in self._batches.pop(peer) if batch.entries is not entries]
+            if others:
+                self._batches[peer] = others
+            if accepted:
+                group.sent += len(entries)
+            else:
+                for key, value in entries.items():
+                    group.entries.put_back(key, value)
+        self._receivers.record(peer, accepted)
+        self._progress.set()
+        if not accepted:
+            self._move_soon(group, [*entries])
+        if self._call_waits:
+            self._call_waits = False
+            self._app.notify()

@@ -1,0 +1,73 @@
+"""What the stored dicts of an app share: the names of their spaces, and their messages."""
+
+from __future__ import annotations
+
+import asyncio
+
+from gossip._app import limits
+from gossip._app.context import AppContext
+from gossip._app.entries import roles
+from gossip._app.entries.group import group_with
+from gossip._app.entries.parts import Parts
+from gossip._app.entries.stored.group import StoredGroup
+from gossip._app.entries.stored.spaces import Spaces
+from gossip._app.functions.spec import FunctionSpec
+from gossip._app.messages import Peer
+from gossip._app.ownership.feature import Ownership
+from gossip._store.rows import StoreError
+from gossip._store.store import Store
+
+
+class StoredGroups:
+    """Makes a group for each list of functions that share a dict.
+
+    Attributes:
+        keys: the message that names keys to their new owner.
+        all_named: the message that follows the last of those.
+        batches: sends entries to members without a store.
+    """
+
+    def __init__(
+        self,
+        app: AppContext,
+        store: Store,
+        sharing: list[list[FunctionSpec]],
+        ownership: Ownership,
+        batches: Parts[..., bool],
+    ) -> None:
+        self._app, self._ownership, self.store, self.batches = app, ownership, store, batches
+        self.spaces = Spaces(store, app.name, [[spec.name for spec in each] for each in sharing])
+        self.keys = app.message("function.keys", self._on_keys)
+        self.all_named = app.message("function.keys.end", self._on_all_named)
+        self.all = [StoredGroup(app, specs, ownership, self) for specs in sharing]
+        app.spawn(self._report_unclaimed())
+
+    async def _report_unclaimed(self) -> None:
+        ownership, checked = self._ownership, None
+
+        def is_due() -> bool:
+            return ownership.phase == "active" and ownership.view.versions != checked
+
+        while await self._app.until(is_due):
+            view = ownership.view
+            try:
+                for space in await self.spaces.unclaimed(roles.stored_functions(view)):
+                    self.store.report_unclaimed(space)
+                checked = view.versions
+            except StoreError:
+                await asyncio.sleep(limits.STORE_RETRY_SECONDS)
+
+    def _group_with(self, names: list[str]) -> StoredGroup | None:
+        self._ownership.refresh()
+        return group_with(names, self.all)
+
+    def _on_keys(self, peer: Peer, names: list[str], keys: list[bytes]) -> bool:
+        group = self._group_with(names)
+        if group is None or not all(map(group.is_mine, keys)):
+            return False
+        group.loader.add(keys)
+        return True
+
+    def _on_all_named(self, peer: Peer, names: list[str], leaves: bool, complete: bool) -> None:
+        if (group := self._group_with(names)) is not None:
+            group.loader.on_all_named(peer.name, leaves, complete)

@@ -1,0 +1,185 @@
+"""Gives up the keys of one stored dict that have new owners.
+
+A member saves and drops the entries that it no longer owns. To a new owner with a store it only
+names the keys. Any other gets the entries of all rows that it owns, loaded or not.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+from gossip._app import limits
+from gossip._app.entries.stored.slices import select
+from gossip._app.ownership.view import Servers
+from gossip._store.rows import StoreError
+from gossip.errors import RequestError, TimeoutExpired
+
+if TYPE_CHECKING:
+    from gossip._app.entries.stored.group import StoredGroup
+    from gossip._app.entries.stored.groups import StoredGroups
+
+
+class Release:
+    """A part of a `StoredGroup`.
+
+    Attributes:
+        is_unfinished: rows must still go to members without a store.
+    """
+
+    def __init__(self, group: StoredGroup, shared: StoredGroups) -> None:
+        self._group, self._shared, self._cache = group, shared, group.cache
+        self._app, self._ownership = group.app, group.ownership
+        self._last_owners: Servers | None = None  # None once this member has released all keys
+        self._released: set[bytes] = set()  # singly, since this member last was an owner
+        self.is_unfinished = False
+
+    def on_view(self) -> None:
+        if self._is_owner():
+            self._last_owners = self._ownership.view.servers(self._group.name)
+            self._released = set()
+
+    def _is_unreleased(self, key: bytes) -> bool:
+        """Whether this member has owned the key last, and the next owner still waits for it."""
+        was_mine = self._last_owners and self._last_owners.owner(key) == self._app.local.name
+        return bool(was_mine) and key not in self._released
+
+    def _is_owner(self) -> bool:
+        return self._app.local.name in self._ownership.view.servers(self._group.name).names
+
+    def _has_served(self) -> bool:
+        role = self._ownership.view.roles[self._app.local.name]
+        return role.phase != "starting" and bool(role.groups)
+
+    def _has_left(self, key: bytes) -> bool:
+        return not self._group.is_mine(key) and key not in self._group.running
+
+    async def _finish_transfers(self) -> None:
+        """Ends what members without a store have left half done."""
+        group = self._group
+        await group.storeless.wait_for_arrivals()
+        if self._cache.unsent:
+            group.reload(await group.storeless.take_back(group.stays_in_store))
+
+    async def one_key(self, key: bytes, *, has_run: bool) -> None:
+        await self._finish_transfers()
+        if self._has_served() and self._has_left(key):
+            await self.give_up([key])
+            if has_run or self._is_unreleased(key):
+                await self._send_rows([key])
+            if not self._is_owner() and self._group.owner(key) and self._is_unreleased(key):
+                self._released.add(key)
+
+    async def all_keys(self) -> None:
+        if not self._has_served():
+            return
+        group, loader, has_left = self._group, self._group.loader, self._has_left
+        await self._finish_transfers()
+        loaded = await group.keys(has_left)  # first, because an entry may be dropped meanwhile
+        named = await self.give_up(await select(loader.unloaded(), has_left) + loaded)
+        leaves = self._ownership.phase == "draining"
+        for member, peer in self._ownership.peers.items():
+            if group.stores.get(member):
+                complete = named and loader.knows_keys_for(member)
+                self._shared.all_named.send(peer, group.names, leaves, complete)
+        owners = self._ownership.view.servers(group.name).names
+        if self._last_owners and not all(map(group.stores.get, owners)):
+            await self._send_all_rows()
+        self.is_unfinished = False
+        if owners and not self._is_owner():
+            self._last_owners = None
+
+    async def _send_all_rows(self) -> None:
+        self.is_unfinished = True
+        while True:
+            try:
+                await self._cache.open()
+                async for page in self._cache.store.scan(self._cache.space, values=False):
+                    due = (row.key for row in page if self._group.storeless.is_due(row))
+                    await self._send_rows([*filter(self._is_unreleased, due)])
+                return
+            except StoreError:
+                await asyncio.sleep(limits.STORE_RETRY_SECONDS)
+
+    async def give_up(self, keys: list[bytes]) -> bool:
+        """Saves and drops entries. Returns whether their owners have been told of all."""
+        group, cache, missing = self._group, self._cache, self._group.loader.missing
+        try:
+            await group.save([key for key in keys if group.is_saved_when_it_leaves(key)])
+        except StoreError as error:
+            self._app.warn(f"loses changes of {group.name} that no call has confirmed: {error}")
+        by_owner: dict[str, list[bytes]] = {}
+        for number, key in enumerate(keys, 1):
+            while key in cache.in_use and self._has_left(key):  # another task saves it
+                await asyncio.sleep(limits.WINDOW_SECONDS)
+            if self._has_left(key) and (owner := group.owner(key)) is not None:
+                if key in cache.known or key in missing or key in group.loader.reading:
+                    missing[key] = None  # in case this is cancelled
+                    by_owner.setdefault(owner, []).append(key)
+                if group.is_saved_when_it_leaves(key):
+                    cache.forget(key)
+            if number % limits.NAMED_KEYS == 0:
+                await asyncio.sleep(0)
+        return all(await asyncio.gather(*(self._name(*each) for each in by_owner.items())))
+
+    async def _name(self, owner: str, keys: list[bytes]) -> bool:
+        """Names keys to their owner. If that fails, the owner will scan."""
+        named = bool(self._group.stores.get(owner))
+        for start in range(0, len(keys), limits.NAMED_KEYS):
+            some = keys[start : start + limits.NAMED_KEYS]
+            named = named and await self._name_some(owner, some)
+            self._group.loader.discard(k for k in some if not self._group.is_mine(k))
+        return named
+
+    async def _name_some(self, owner: str, keys: list[bytes]) -> bool:
+        seconds = limits.FLUSH_SECONDS
+        with suppress(RequestError, TimeoutExpired, TimeoutError):
+            async with asyncio.timeout(seconds):
+                while (peer := self._ownership.peers.get(owner)) is not None:
+                    if await self._shared.keys.request(peer, seconds, self._group.names, keys):
+                        return True
+                    await asyncio.sleep(limits.REFUSED_SECONDS)  # the views will soon agree
+        return False
+
+    async def _send_rows(self, keys: list[bytes]) -> None:
+        """Returns when those of these rows that belong to members without a store are there."""
+        while by_owner := self._for_storeless(keys):
+            # A mark would fail the call that another leaver still runs for such a key.
+            held = {key for each in self._ownership.members for _, key in each.held}
+            keys = [key for owned in by_owner.values() for key in owned if key in held]
+            for owner, all_owned in by_owner.items():
+                owned = [key for key in all_owned if key not in held]
+                transfer = partial(self._transfer, owner)
+                end = 0
+                while (start := end) < len(owned):
+                    end += self._cache.page_size
+                    # If it were cancelled, entries that have arrived would be sent again.
+                    send = partial(self._group.storeless.send, owned[start:end], transfer)
+                    is_connected = owner in self._ownership.peers
+                    if not (is_connected and await asyncio.shield(self._app.spawn(send()))):
+                        keys += owned[start:]
+                        break
+            if keys:
+                await asyncio.sleep(limits.REFUSED_SECONDS)
+
+    def _for_storeless(self, keys: Iterable[bytes]) -> dict[str, list[bytes]]:
+        """By owner. A key for which a call still runs is sent when that call has ended."""
+        by_owner: dict[str, list[bytes]] = {}
+        for key in keys:
+            owner = self._group.owner(key)
+            if owner and not self._group.stores.get(owner) and key not in self._group.running:
+                by_owner.setdefault(owner, []).append(key)
+        return by_owner
+
+    async def _transfer(self, owner: str, pairs: list[bytes]) -> bool:
+        group = self._group
+        if (peer := self._ownership.peers.get(owner)) is not None:
+            with suppress(RequestError, TimeoutExpired):
+                seconds = limits.BATCH_SECONDS
+                accepted = await self._shared.batches.request(peer, seconds, group.names, pairs)
+                group.sent += accepted * len(pairs)
+                return accepted
+        return False

@@ -79,18 +79,28 @@ async def test_the_calls_that_run_count_towards_the_wait(world):
     assert calls.queue.overloaded  # 7 alone would need 1.5 s, with 2 more it is 1.95 s
 
 
-@pytest.mark.parametrize(
-    ("waiting", "seconds", "is_overloaded"),
-    [(100, 0.095, True), (99, 1, False), (100, 0.085, False)],
-)
 @once
-async def test_a_long_backlog_is_overload_whatever_the_timeout(
-    world, waiting, seconds, is_overloaded
-):
-    calls = Calls(1, 3600, seconds=seconds)
-    await calls.add(1 + waiting)
-    await asyncio.sleep(seconds)
-    assert calls.queue.overloaded == is_overloaded
+async def test_a_long_backlog_that_can_begin_in_time_keeps_its_order(world):
+    calls = Calls(1, 60, seconds=0.1)
+    await calls.add(150)
+    for _ in range(90):
+        await calls.add(pause=1 / 9)
+    await asyncio.gather(*calls.tasks)
+    assert calls.began == [*range(240)]
+
+
+@once
+async def test_one_slow_call_at_the_start_does_not_leave_a_queue_overloaded(world):
+    calls = Calls(1, 10)
+    await calls.add(100)
+    calls.seconds = 0.02
+    await asyncio.sleep(1.01)
+    assert calls.queue.overloaded
+    await asyncio.sleep(0.5)
+    assert not calls.queue.overloaded
+    await calls.add(10)
+    await asyncio.gather(*calls.tasks)
+    assert calls.began == [*range(110)]
 
 
 @once

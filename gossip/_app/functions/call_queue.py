@@ -25,7 +25,8 @@ class CallQueue:
 
     Attributes:
         running: how many calls have a place.
-        overloaded: once true, it stays so until no call waits.
+        overloaded: whether the waiting calls cannot all begin in time. Once one of them has given
+            up, it stays true until no call waits.
     """
 
     def __init__(self, places: int, timeout: float, more_places: int = 0) -> None:
@@ -36,8 +37,9 @@ class CallQueue:
         self._recent: OrderedDict[asyncio.Future[None], tuple[float, int]] = OrderedDict()
         self._older: OrderedDict[asyncio.Future[None], tuple[float, int]] = OrderedDict()
         self._latest = 0.0  # of their deadlines
+        self._last_arrival = 0.0
         self.running = self._bytes = 0
-        self.overloaded = False
+        self.overloaded = self._stays_overloaded = False
         self._since, self._served = 0.0, 0  # since when calls wait, and how many had a place since
         self._batch, self._batch_began, self._scheduled = 1, 0.0, False
 
@@ -59,8 +61,8 @@ class CallQueue:
         turn = asyncio.get_running_loop().create_future()
         if not self.waiting:
             self._since, self._served, self.overloaded = monotonic(), self.running, False
-            self._latest = deadline
-        self._latest = max(self._latest, deadline)
+            self._latest, self._stays_overloaded = deadline, False
+        self._latest, self._last_arrival = max(self._latest, deadline), monotonic()
         recent, earliest = self._recent, self._latest - self._recent_seconds
         while recent and next(iter(recent.values()))[0] < earliest:
             older, facts = recent.popitem(last=False)
@@ -74,8 +76,13 @@ class CallQueue:
                 self.leave(size)
             recent.pop(turn, None)
             self._older.pop(turn, None)
-            self.overloaded &= self.waiting > 0
+            if self.overloaded:
+                self.set_overloaded()
             raise
+
+    def set_overloaded(self) -> None:
+        """Until no call waits."""
+        self.overloaded = self._stays_overloaded = self.waiting > 0
 
     def leave(self, size: int = 0) -> None:
         self.running -= 1
@@ -98,13 +105,13 @@ class CallQueue:
             asyncio.get_running_loop().call_soon(self._begin_batch)
 
     def _begin_batch(self) -> None:
-        if self._served and not self.overloaded:
-            # How long the present calls will take, at the rate of the earlier ones.
-            seconds = (self.waiting + self.running) * (monotonic() - self._since) / self._served
-            self.overloaded = seconds > self._timeout * limits.WAIT_FRACTION or (
-                seconds > limits.BACKLOG_SECONDS and self.waiting >= limits.BACKLOG_CALLS
-            )
         loop, count = asyncio.get_running_loop(), 0
+        if self._served and not self._stays_overloaded:
+            # How long the present calls will take, at the rate of the earlier ones. The first ones
+            # may have been slow by chance, so the verdict can be revised.
+            seconds = (self.waiting + self.running) * (monotonic() - self._since) / self._served
+            waited = monotonic() - self._last_arrival if self.overloaded else 0.0
+            self.overloaded = waited + seconds > self._timeout * limits.WAIT_FRACTION
         loop.call_soon(self._note_beginning)
         while count < self._batch and self.waiting and self._has_room():
             turn, (_, size) = self._next()

@@ -144,7 +144,7 @@ class Executor:
         if nested and served.running >= limits.CALLS_MAX:  # ends an endless recursion
             return REFUSED + b"already runs %d calls of it" % served.running
         if overloaded:
-            served.queue.overloaded = served.queue.waiting > 0
+            served.queue.set_overloaded()
             self._admission.note_overload(served, refused=False)
         self.calls += 1
         try:

@@ -59,7 +59,13 @@ class App:
         return self._features.name
 
     def cache(
-        self, *, ttl: float, size: int = 10_000, timeout: float = 30.0, at_owner: bool = False
+        self,
+        *,
+        ttl: float,
+        size: int = 10_000,
+        timeout: float = 30.0,
+        at_owner: bool = False,
+        threads: int | None = None,
     ) -> CacheDecorator:
         """Decorator that turns a function into a `Cache`. Its arguments, if any, are the key.
 
@@ -73,10 +79,12 @@ class App:
             at_owner: only the owner of a key loads it, and the others copy its value, which must
                 be of a type that a `Function` can return. If the owner changes or does not
                 answer, another member loads the key too.
+            threads: how many loads of a plain function run at a time, apart from those that they
+                start. By default 32 do, and up to 512 if a `get` would otherwise time out.
         """
 
         def declare(code: Callable[..., Any]) -> Any:
-            spec = CacheSpec(code, ttl, size, timeout, at_owner)
+            spec = CacheSpec(code, ttl, size, timeout, at_owner, threads)
             return Cache(self._features, self._features.declare(Caches, spec.name, spec))
 
         return declare

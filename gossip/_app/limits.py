@@ -51,11 +51,9 @@ that the function did not run, instead of getting an ambiguous timeout."""
 CLOCK_DRIFT: Final = 1e-4
 """By how much the monotonic clocks of two members are expected to differ in speed, at most."""
 
-BACKLOG_SECONDS: Final = 9.0
-BACKLOG_CALLS: Final = 100
 RECENT_SECONDS: Final = 0.25
-"""A function is overloaded if its waiting calls cannot all begin in time, or if at least 100 wait
-and need over 9 s. Then those that were made within 0.25 s of the latest begin first."""
+"""A function is overloaded if its waiting calls cannot all begin in time. Then those that were made
+within 0.25 s of the latest begin first."""
 
 BATCH_OF_CALLS_SECONDS: Final = 0.01
 """How long the beginnings of calls may keep the event loop at a time."""
@@ -68,10 +66,10 @@ LOADS_MAX: Final = 10_000
 wait for a load."""
 
 LOAD_THREADS: Final = 32
-LOAD_THREADS_MAX: Final = 128
+LOAD_THREADS_MAX: Final = 512
 THREADS_STALL_SECONDS: Final = 1.0
-"""How many plain loads of one cache run at a time, how many with those that hang, and how long all
-of them may wait for other calls before more begin; see thread_limit.py."""
+"""How many plain loads of one cache run at a time, how many if others would time out, and how long
+all of them may wait for other calls before more begin; see thread_limit.py."""
 
 THREAD_IDLE_SECONDS: Final = 10.0
 """How long a thread waits for another function before it ends."""

@@ -58,9 +58,17 @@ class App:
         return self._twin.name
 
     def cache(
-        self, *, ttl: float, size: int = 10_000, timeout: float = 30.0, at_owner: bool = False
+        self,
+        *,
+        ttl: float,
+        size: int = 10_000,
+        timeout: float = 30.0,
+        at_owner: bool = False,
+        threads: int | None = None,
     ) -> BlockingCacheDecorator:
-        declare = self._twin.cache(ttl=ttl, size=size, timeout=timeout, at_owner=at_owner)
+        declare = self._twin.cache(
+            ttl=ttl, size=size, timeout=timeout, at_owner=at_owner, threads=threads
+        )
 
         def declare_blocking(code: Callable[..., Any]) -> Any:
             return declare(code).blocking

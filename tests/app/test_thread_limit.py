@@ -57,6 +57,35 @@ async def test_slow_loads_share_a_bounded_number_of_threads(world):
     assert worker.most == THREADS
 
 
+@pytest.mark.parametrize(("seconds", "keys", "most"), [(1, 25, 12), (3, 20, 20)])
+@gossip.sim.test(seeds=1)
+async def test_a_cold_cache_gets_the_threads_that_it_needs_to_load_in_time(
+    world, monkeypatch, seconds, keys, most
+):
+    monkeypatch.setattr(limits, "LOAD_THREADS_MAX", 100)
+    declare = with_cache(lambda _, key: time.sleep(seconds) or key, timeout=5)
+    [worker] = await Pool(world, declare).add()
+    assert await get_all(worker, range(keys)) == [*range(keys)]
+    assert THREADS < worker.most <= most
+
+
+@pytest.mark.parametrize("threads", [2, 20])
+@gossip.sim.test(seeds=1)
+async def test_a_given_number_of_threads_holds_even_if_gets_time_out(world, threads):
+    declare = with_cache(lambda *_: time.sleep(1) or 0, timeout=1.5, threads=threads)
+    [worker] = await Pool(world, declare).add()
+    assert (await get_all(worker, range(25))).count(0) == worker.most == threads
+    await asyncio.sleep(2)
+
+
+@pytest.mark.parametrize(
+    ("threads", "load"), [(0, abs), (1.5, abs), (True, abs), (4, asyncio.sleep)]
+)
+def test_an_unusable_number_of_threads_is_refused(threads, load):
+    with pytest.raises(gossip.ArgumentError, match="threads "):
+        gossip.App("test").cache(ttl=1, threads=threads)(load)
+
+
 @pytest.mark.slow
 @gossip.sim.test
 async def test_a_load_does_not_begin_after_its_timeout(world):
@@ -84,7 +113,7 @@ async def test_loads_that_hang_neither_stop_their_cache_nor_take_ever_more_threa
     await asyncio.sleep(200)
     worker.most = 0  # the bound is back afterwards
     gets = asyncio.ensure_future(get_all(worker, range(60, 80)))
-    await asyncio.sleep(0.5)
+    await asyncio.sleep(0.2)
     assert worker.most == THREADS
     await gets
     await asyncio.sleep(200)

@@ -15,7 +15,6 @@ import asyncio
 import inspect
 import logging
 import time
-from collections import defaultdict
 from collections.abc import Mapping
 from functools import partial
 from typing import Any, NamedTuple
@@ -61,7 +60,7 @@ class Loader:
         self._fetch = app.message("cache.fetch", self._on_fetch)
         self._fetches = 0
         self.threads = Threads(app)
-        self._thread_limits: defaultdict[str, ThreadLimit] = defaultdict(ThreadLimit)
+        self._thread_limits: dict[str, ThreadLimit] = {}
         self.stores: dict[str, ValueStore] = {}
         self.originals: dict[str, ValueStore] = {}
         self.fetched_by: set[str] = set()
@@ -69,6 +68,7 @@ class Loader:
             self.add(spec)
 
     def add(self, spec: CacheSpec) -> None:
+        self._thread_limits[spec.name] = ThreadLimit(spec.timeout, spec.threads)
         load = partial(self._call, spec)
         if spec.value is not None:
             self.originals[spec.name] = ValueStore(self._app, spec, load)
@@ -82,7 +82,7 @@ class Loader:
             if spec.is_async:
                 value = await wrappers.on_loop(self._app.wrappers, call)
             else:
-                async with self._thread_limits[spec.name].turn(spec.timeout):
+                async with self._thread_limits[spec.name].turn():
                     value = await self.threads.run(call)
             if inspect.iscoroutine(value):  # a plain function that wraps an async one
                 value = await asyncio.wait_for(value, spec.timeout)

@@ -20,7 +20,13 @@ class CacheSpec:
     """
 
     def __init__(
-        self, code: Callable[..., Any], ttl: float, size: int, timeout: float, at_owner: bool
+        self,
+        code: Callable[..., Any],
+        ttl: float,
+        size: int,
+        timeout: float,
+        at_owner: bool,
+        threads: int | None,
     ) -> None:
         if not callable(code) or not hasattr(code, "__name__"):
             raise WrongTypeError(f"app.cache() decorates a function, not {code!r}")
@@ -33,8 +39,13 @@ class CacheSpec:
             raise ArgumentError(f"size must be a number of values, at least 1, not {size!r}")
         if not isinstance(timeout, int | float) or not 0 < timeout <= 24 * HOUR:
             raise ArgumentError(f"timeout must be above 0 and at most a day, not {timeout!r}")
+        if not (threads is None or (type(threads) is int and threads > 0)):
+            raise ArgumentError(f"threads must be a number, at least 1, not {threads!r}")
+        self.threads = threads
         self.ttl, self.size, self.timeout = float(ttl), size, float(timeout)
         self.is_async = inspect.iscoroutinefunction(code)
+        if threads and self.is_async:
+            raise ArgumentError(f"threads needs a plain function, but {self.name} is async")
         self.keys = Keys(code)
         self.value = None
         if at_owner:

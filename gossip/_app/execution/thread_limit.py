@@ -1,14 +1,13 @@
 """Bounds the threads in which the loads of one cache run. Further loads wait for their turn.
 
-A load may wait for another load of the same cache, so a fixed bound could deadlock. Three rules
-prevent that:
+The bound is `LOAD_THREADS`. While loads wait, it grows as far as they need to end within their
+timeout, up to `LOAD_THREADS_MAX`. It does not grow if the user has set it.
+
+A load may wait for another load of the same cache, which could deadlock. Two rules prevent that:
 
 * A load that another load of this cache has started does not wait for its turn.
 * Other cycles, such as those through another member, cannot be seen. So the bound doubles if all
-  threads wait in calls of gossip, and none has ended for `THREADS_STALL_SECONDS`. Threads that wait
-  for anything else, such as a database, do not double it.
-* A load that has run for half of its timeout passes its turn on, while fewer than
-  `LOAD_THREADS_MAX` run. It may hang for good, or wait for this cache in a thread of its own.
+  threads wait in calls of gossip, and none has ended for `THREADS_STALL_SECONDS`.
 """
 
 from __future__ import annotations
@@ -17,6 +16,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
+from math import ceil
 
 from gossip._app import limits
 from gossip._app.execution.wrappers import inherited
@@ -24,10 +24,9 @@ from gossip.errors import TimeoutExpired
 
 
 class Turn:
-    """The turn of one load. `waits` is true while its thread waits in a call of gossip, and
-    `counts` while it counts towards the bound."""
+    """The turn of one load. `waits` is true while its thread waits in a call of gossip."""
 
-    waits = counts = False
+    waits = False
 
 
 turns: ContextVar[tuple[Turn, ...]] = inherited(ContextVar("turns of loads", default=()))
@@ -35,67 +34,86 @@ turns: ContextVar[tuple[Turn, ...]] = inherited(ContextVar("turns of loads", def
 
 
 class ThreadLimit:
-    """Use it only on the node's loop."""
+    """Use it only on the node's loop.
 
-    def __init__(self) -> None:
-        self._free = asyncio.Semaphore(limits.LOAD_THREADS)
-        self._running: set[Turn] = set()
-        self._waiting = self._ended = self._added = 0
+    Args:
+        timeout: of each load, from the begin of its wait.
+        threads: a fixed bound.
+    """
+
+    def __init__(self, timeout: float, threads: int | None) -> None:
+        self._loop, self._timeout, self._is_fixed = (
+            asyncio.get_running_loop(),
+            timeout,
+            bool(threads),
+        )
+        self._free = asyncio.Semaphore(threads or limits.LOAD_THREADS)
+        self._running: dict[Turn, float] = {}  # when each has begun, oldest first
+        self._waiting: dict[Turn, float] = {}  # the deadline of each, earliest first
+        self._added = 0
+        self._duration: float | None = None  # a moving average, since loads have begun to wait
+        self._progress_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
     @asynccontextmanager
-    async def turn(self, timeout: float) -> AsyncIterator[None]:
+    async def turn(self) -> AsyncIterator[None]:
         """Waits until the load may start its thread. Use it in the load's own task. Raises
         TimeoutExpired."""
         turn, outer = Turn(), turns.get()
-        turn.counts = self._running.isdisjoint(outer)
-        if turn.counts:
-            await (self._wait(timeout) if self._free.locked() else self._free.acquire())
-        self._running.add(turn)
+        if counts := self._running.keys().isdisjoint(outer):
+            await (self._wait(turn) if self._free.locked() else self._free.acquire())
+        self._running[turn] = self._loop.time()
         turns.set((*outer, turn))
-        overdue = asyncio.get_running_loop().call_later(timeout / 2, self._on_overdue, turn)
         try:
             yield
         finally:
-            overdue.cancel()
-            self._running.remove(turn)
-            self._ended += 1
-            self._pass_on(turn)
+            self._progress_at = self._loop.time()
+            seconds = self._progress_at - self._running.pop(turn)
+            self._duration = 0.9 * (self._duration or seconds) + 0.1 * seconds
+            if counts and self._added and not self._waiting:
+                self._added -= 1
+            elif counts:
+                self._free.release()
 
-    def _on_overdue(self, turn: Turn) -> None:
-        uncounted = sum(not each.counts for each in self._running)
-        if limits.LOAD_THREADS + uncounted < limits.LOAD_THREADS_MAX:
-            self._pass_on(turn)
-
-    def _pass_on(self, turn: Turn) -> None:
-        if turn.counts and self._added and not self._waiting:
-            self._added -= 1
-        elif turn.counts:
-            self._free.release()
-        turn.counts = False
-
-    async def _wait(self, timeout: float) -> None:
-        self._waiting += 1
-        if self._timer is None:
-            self._watch(None)
+    async def _wait(self, turn: Turn) -> None:
+        self._waiting[turn] = self._loop.time() + self._timeout
+        if self._timer is None and not self._is_fixed:
+            self._duration, self._progress_at = None, self._loop.time()
+            self._timer = self._loop.call_later(0, self._grow)
         try:
-            async with asyncio.timeout(timeout):
+            async with asyncio.timeout(self._timeout):
                 await self._free.acquire()
         except TimeoutError:
             raise TimeoutExpired(
-                f"a load did not begin within {timeout:g} s: {len(self._running)} others of its "
-                "cache still run"
+                f"a load did not begin within {self._timeout:g} s: {len(self._running)} others of "
+                "its cache still run"
             ) from None
         finally:
-            self._waiting -= 1
+            del self._waiting[turn]
             if not self._waiting and self._timer is not None:
                 self._timer.cancel()
                 self._timer = None
 
-    def _watch(self, ended_before: int | None) -> None:
-        if ended_before == self._ended and all(turn.waits for turn in self._running):
-            for _ in range(min(limits.LOAD_THREADS + self._added, self._waiting)):
-                self._added += 1
-                self._free.release()
-        loop = asyncio.get_running_loop()
-        self._timer = loop.call_later(limits.THREADS_STALL_SECONDS, self._watch, self._ended)
+    def _grow(self) -> None:
+        now, bound = self._loop.time(), limits.LOAD_THREADS + self._added
+        wanted = min(self._threads_needed(now, bound), limits.LOAD_THREADS_MAX)
+        is_stalled = now >= self._progress_at + limits.THREADS_STALL_SECONDS
+        if is_stalled and all(turn.waits for turn in self._running):
+            wanted, self._progress_at = max(wanted, 2 * bound), now
+        for _ in range(min(wanted - bound, len(self._waiting))):
+            self._added += 1
+            self._free.release()
+        pause = min(self._timeout / 20, limits.THREADS_STALL_SECONDS / 2)
+        self._timer = self._loop.call_later(pause, self._grow)
+
+    def _threads_needed(self, now: float, bound: int) -> int:
+        """With how many threads each waiting load would end in time."""
+        began = [*self._running.values()] or [now]
+        age = now - began[len(began) // 2]  # the median, so that a few that hang do not count
+        if self._duration is None and age >= self._timeout / 4:
+            return bound + len(self._waiting)  # they may need all the time that is left
+        duration, needed = max(age, self._duration or 0.0, 1e-6), 0
+        for position, deadline in enumerate(self._waiting.values(), 1):
+            rounds = (deadline - now) * limits.WAIT_FRACTION // duration - 1  # before its own
+            needed = max(needed, ceil(position / rounds) if rounds > 0 else bound + position)
+        return needed

@@ -71,6 +71,38 @@ def test_the_process_waits_at_its_exit_for_a_load_that_runs():
     assert output == b"finished\n"
 
 
+STARTS_A_THREAD = """
+import asyncio, threading, gossip
+from gossip._app import limits
+limits.THREAD_IDLE_SECONDS = 3600  # an idle thread must not delay the exit
+app = gossip.App("site")
+
+def finish():
+    threading.main_thread().join()
+    threading.Event().wait(0.1)
+    print("finished")
+
+@app.function()
+def order() -> None:
+    threading.Thread(target=finish).start()
+
+async def main():
+    node = await gossip.Node(bind="127.0.0.1:0").start()
+    await (running := app.run(node)).__aenter__()
+    await order.at(node.name)
+    return running  # the app is not stopped
+
+loop = asyncio.new_event_loop()
+running = loop.run_until_complete(main())
+"""
+
+
+@pytest.mark.slow
+def test_the_process_waits_at_its_exit_for_a_thread_that_a_function_has_started():
+    output = subprocess.check_output([sys.executable, "-c", STARTS_A_THREAD], timeout=SECONDS_MAX)
+    assert output == b"finished\n"
+
+
 def test_a_wrapper_surrounds_each_function_load_and_job_in_a_context_of_its_own(monkeypatch):
     monkeypatch.setattr(limits, "SUCCESSOR_SECONDS", 0)
     app, seen = gossip.blocking.App("site"), queue.SimpleQueue()

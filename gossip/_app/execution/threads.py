@@ -84,8 +84,12 @@ class _Worker:
         self.wake, self.busy = threading.Lock(), threading.Lock()
         self.wake.acquire()
         _register_exit_hook()
+        thread = gevent_compat.real_thread(f"gossip app {pool._app.name}", self._main)
+        # A thread that the user's function starts inherits this. Once the process exits, a stream
+        # of new calls must not keep it alive.
+        thread.daemon = threading.current_thread().daemon or _exiting
         try:
-            gevent_compat.real_thread(f"gossip app {pool._app.name}", self._main).start()
+            thread.start()
         except RuntimeError as error:
             raise OSError(errno.EAGAIN, str(error)) from None
 
@@ -121,7 +125,8 @@ class _Worker:
 
     def _wait(self) -> bool:
         """Waits for the next job. Returns False if none has come."""
-        if self.wake.acquire(timeout=0 if self._pool._closed else limits.THREAD_IDLE_SECONDS):
+        is_last = self._pool._closed or _exiting
+        if self.wake.acquire(timeout=0 if is_last else limits.THREAD_IDLE_SECONDS):
             return True
         try:
             self._pool._idle.remove(self)
@@ -136,18 +141,25 @@ def _settle(future: asyncio.Future[Any], settle: Callable[[Any], None], outcome:
 
 
 _workers: set[_Worker] = set()
+_exiting = False
 os.register_at_fork(after_in_child=_workers.clear)
 
 
 @cache
 def _register_exit_hook() -> None:
-    """Lets the process wait for running functions when its main thread ends, by the same hook as
-    `concurrent.futures`. The threads are daemons, so idle ones delay nothing."""
+    """Uses the same hook as `concurrent.futures`, which runs before Python joins its threads."""
+    global _exiting
+    try:
+        threading._register_atexit(_on_exit)  # type: ignore[attr-defined]
+    except RuntimeError:  # the main thread has ended already
+        _exiting = True
 
-    def wait_for_functions() -> None:
-        for worker in _workers.copy():
-            with worker.busy:
-                pass
 
-    with suppress(RuntimeError):  # the main thread has ended already
-        threading._register_atexit(wait_for_functions)  # type: ignore[attr-defined]
+def _on_exit() -> None:
+    """Ends the idle threads, and waits for running functions, also for those in daemon threads."""
+    global _exiting
+    _exiting = True
+    for worker in _workers.copy():
+        worker._pool.close()
+        with worker.busy:
+            pass

@@ -6,9 +6,11 @@ import time
 import pytest
 
 import gossip.sim
+from gossip._app.ownership.view import Servers
 from gossip._store.model import model_at
 from tests.app.jobs import STORE, Job
 from tests.app.pool import on
+from tests.app.site import block_loop
 
 
 def is_each_slot_once(job, period):
@@ -127,3 +129,16 @@ async def test_a_deploy_that_adds_the_store_and_one_that_removes_it_run_each_slo
             await job.pool.stop(old)
     await job.next_run()
     assert is_each_slot_once(job, 1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_the_job_of_a_crashed_worker_does_not_wait_for_a_blocked_one(world):
+    job = Job(world, 2, store=STORE)
+    workers = {each.name: each for each in await job.pool.add(4)}
+    await job.next_run()
+    crashed, successor, _, sick = map(workers.get, Servers(workers).ranking(b"report"))
+    block_loop(world, sick.host, 20)
+    job.pool.kill(crashed)
+    assert await job.next_run(within=5) is successor
+    await asyncio.sleep(20)
+    assert is_each_slot_once(job, 2)

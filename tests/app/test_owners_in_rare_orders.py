@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import random
 
 import pytest
 
@@ -167,10 +168,31 @@ async def newcomers_that_have_not_met_the_members_with_the_counts(world):
 
 
 def vote_against_any_member(patch):
-    def suspects(members, is_responsive):
+    def suspects(members, lost, is_responsive):
         return {each.name: True for each in members if not is_responsive(each.name)}
 
     patch(majority, "suspects", suspects)
+
+
+async def two_workers_are_busy_while_a_third_stops(world):
+    """The second one may get busy before or after the first has been dropped."""
+    site = Site(world, "limit", calls=0)
+    first, second, leaver, caller, *_ = random.sample(await site.start(6), 6)
+    for _ in range(LIMIT - 1):
+        await site.check_progress(caller)
+    block_loop(world, first.host, 8)
+    stop = asyncio.ensure_future(site.pool.stop(leaver))
+    await asyncio.sleep(random.choice([0, 0, 0.5, 0.9]))
+    block_loop(world, second.host, 8)
+    for _ in range(5):
+        await asyncio.sleep(1)
+        await asyncio.gather(*(on(caller, site.take(caller, key)) for key in KEYS))
+    await stop
+    await site.check_recovery()
+
+
+def vote_against_two_members(patch):
+    patch(majority, "_is_undecided", lambda _: False)
 
 
 async def the_owner_of_a_job_stops_while_its_link_to_the_next_is_down(world):
@@ -255,6 +277,7 @@ BUGS = [
     (send_without_a_ping, all_are_replaced_beside_a_blocked_worker, "was lost"),
     (trust_a_list_that_says_starting, the_voucher_leaves_behind_a_cut, "two owners"),
     (vote_against_any_member, newcomers_that_have_not_met_the_members_with_the_counts, "too much"),
+    (vote_against_two_members, two_workers_are_busy_while_a_third_stops, "too much"),
     (
         wait_for_no_acknowledgement,
         the_owner_of_a_job_stops_while_its_link_to_the_next_is_down,

@@ -34,7 +34,7 @@ class Counts(Feature):
         super().__init__(app, declared)
         self.worker = declared["all"]
         self.worker.owners = Ownership(
-            app, self.kind, [["all"]], self.release, replicated=True, drop_after=0.25
+            app, self.kind, [["all"]], self.release, replicated=lambda: True, drop_after=0.25
         )
         self.parts.append(self.worker.owners)
 
@@ -238,7 +238,7 @@ def test_a_newcomer_only_seconds_a_vote_against_a_member_that_it_has_never_met()
     blocked, voter = Member("blocked", 1, False, role, 0), Member("voter", 2, False, role, 0)
     for votes, own in ({}, {}), ({"blocked": False}, {}), ({"blocked": True}, {"blocked": False}):
         voter.suspects = votes
-        assert majority.suspects([blocked, voter], "voter".__eq__) == own
+        assert majority.suspects([blocked, voter], [], "voter".__eq__) == own
 
 
 def test_a_worker_that_has_ended_is_no_sibling_before_gunicorn_collects_it(monkeypatch):

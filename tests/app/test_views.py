@@ -54,8 +54,29 @@ def test_a_member_votes_against_a_stranger_only_after_a_voter_that_has_met_it():
     hung = member("hung", met=True, suspects={"accused": True})
     strangers = [member(name) for name in ("seconded", "hearsay", "accused")]
     members = [voter, hung, member("former", dropped=True), *strangers]
-    votes = majority.suspects(members, lambda name: name == "voter")
-    assert votes == {"hung": True, "former": True, "seconded": False}
+    votes = majority.suspects(members, [], lambda name: name == "voter")
+    assert votes == {"former": True, "seconded": False}
+
+
+@pytest.mark.parametrize(
+    ("hung", "lost", "votes"),
+    [
+        ("a", "", "a"),
+        ("ab", "", ""),
+        ("a", "a", "a"),
+        ("a", "x", ""),
+        ("ad", "d", "d"),
+        ("ad", "", "ad"),
+        ("ac", "c", "ac"),
+    ],
+)
+def test_a_member_votes_against_no_second_server_until_the_first_is_collected(hung, lost, votes):
+    members = {name: member(name, met=True, epoch=1) for name in "ab"}
+    members["c"] = member("c", (), met=True, epoch=1)  # it only calls
+    members["d"] = member("d", met=True, dropped=True)
+    lost = [members.get(name) or member(name) for name in lost]
+    own = majority.suspects([*members.values()], lost, lambda name: name not in hung)
+    assert own.keys() == {*votes}
 
 
 @pytest.mark.parametrize(

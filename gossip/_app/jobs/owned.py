@@ -12,7 +12,7 @@ the claimant, and an owner that was paused and replaced cannot repeat a slot. Un
 overlap, the claimant holds the key until the run ends, so a new owner cannot start a run meanwhile.
 
 With a store, the claimant first wins the slot there; see `stored.py`. It then needs votes only
-while some member has no store.
+while some member has no store. Unless it has met such a member, it needs no sync after a crash.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class OwnedJobs(Feature[JobRunner]):
             self._release,
             release_key=self._release_job,
             has_state=self._is_due_soon,
-            replicated=True,
+            replicated=lambda: self._has_claims_outside_the_store,
         )
         self._claims: dict[str, Claim] = {}
         self._votes_of: dict[str, dict[str, Vote]] = {}  # by peer
@@ -70,6 +70,7 @@ class OwnedJobs(Feature[JobRunner]):
         self._old_vote = app.message("job.vote", self._on_old_vote)
         self._stored: StoredJobs | None = None
         self._without_store: set[str] = set()  # the members known to have none, or another
+        self._has_claims_outside_the_store = app.store is None
         self._undecided: set[str] = set()  # the jobs whose claim waits for votes
         if app.store is not None:
             from gossip._app.jobs import stored
@@ -217,6 +218,7 @@ class OwnedJobs(Feature[JobRunner]):
             self._without_store.discard(peer.name)
         else:
             self._without_store.add(peer.name)
+            self._has_claims_outside_the_store = True
         self._send_claims(peer)
 
     def on_close(self, peer: Peer, orderly: bool) -> None:

@@ -63,8 +63,8 @@ class Ownership(Feature[None]):
         on_change: called when `view`, `waits` or an epoch may have changed, before peers learn it.
         has_state: whether a stopping member should wait for a successor for this name, the first of
             a group. The second argument says whether one is known to be starting.
-        replicated: whether other members have copies of a member's state. The keys of a lost member
-            then wait for a sync.
+        replicated: whether the state of a member has its copies only in other members. The keys of
+            a lost member then wait for a sync.
         accepts_any_key: whether a member accepts the state of keys that it does not own, and so may
             get some after its release. It then releases again once it is settled.
         drop_after: the seconds after which a majority drops an unresponsive member. None keeps a
@@ -91,7 +91,7 @@ class Ownership(Feature[None]):
         release_key: Callable[[str, bytes], Awaitable[None]] = _nothing,
         on_change: Callable[[], None] = lambda: None,
         has_state: Callable[[str, bool], bool] = lambda name, expected: False,
-        replicated: bool = False,
+        replicated: Callable[[], bool] = lambda: False,
         accepts_any_key: bool = False,
         drop_after: float | None = None,
         with_clients: bool = False,
@@ -289,7 +289,7 @@ class Ownership(Feature[None]):
     async def finish(self) -> None:
         """Drains once more, when nothing in this process uses the feature any longer. Copies that
         this member has got since its release must not end with it."""
-        if self._replicated:
+        if self._replicated():
             self._releases.again = True
             self._refresh_soon()
         await self.drain()
@@ -446,7 +446,7 @@ class Ownership(Feature[None]):
         strangers = members.strangers() if unsure and self._started else []
         if members.lost and self._started:  # it may have vouched to these too
             strangers += members.starting_unseen()
-        if not ((self._takes_part and self._replicated) or strangers):
+        if not ((self._takes_part and self._replicated()) or strangers):
             members.lost.clear()
         self._refresh_view()
         if self._takes_part:
@@ -469,7 +469,7 @@ class Ownership(Feature[None]):
             return
         is_responsive = self._prober.is_responsive
         voters = [each for each in self.members.known.values() if each.role.phase != "client"]
-        self._suspects = majority.suspects(voters, is_responsive)
+        self._suspects = majority.suspects(voters, self.members.lost, is_responsive)
         self.members.select(majority.dropped(voters, self._suspects, is_responsive))
         self.reachable = [each for each in self.members if is_responsive(each.name)]
 

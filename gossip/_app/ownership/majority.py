@@ -10,12 +10,15 @@ from collections.abc import Callable
 from gossip._app.ownership.members import Member
 
 
-def suspects(members: list[Member], is_responsive: Callable[[str], bool]) -> dict[str, bool]:
+def suspects(
+    members: list[Member], lost: list[Member], is_responsive: Callable[[str], bool]
+) -> dict[str, bool]:
     """Returns the votes of the local member: the unresponsive members, and whether it has met each.
 
-    It votes against a member that it has never met only after another member that has, or
-    once that member has been dropped. Otherwise some newcomers could drop a blocked member that has
-    the only copy of the state.
+    A vote must not drop the last copy of any state. There are two copies. So the local member does
+    not vote against a server in its view while a second one is unresponsive, or is `lost` and its
+    state has not been collected yet. It cannot judge that for a member that it has never met, and
+    only follows the vote of a member that has.
     """
     seconded = {
         name
@@ -24,12 +27,22 @@ def suspects(members: list[Member], is_responsive: Callable[[str], bool]) -> dic
         for name, met in member.suspects.items()
         if met
     }
+    unresponsive = [member for member in members if not is_responsive(member.name)]
+    missing = {m.name for m in (*lost, *filter(_is_undecided, unresponsive)) if m.role.groups}
+
+    def is_suspect(member: Member) -> bool:
+        if not member.met:
+            return member.dropped or member.name in seconded
+        return not (_is_undecided(member) and member.role.groups) or len(missing) == 1
+
     return {
-        member.name: member.met or member.dropped
-        for member in members
-        if not is_responsive(member.name)
-        and (member.met or member.dropped or member.name in seconded)
+        member.name: member.met or member.dropped for member in filter(is_suspect, unresponsive)
     }
+
+
+def _is_undecided(member: Member) -> bool:
+    """Whether the member is in the view, or is about to enter it for the first time."""
+    return bool(member.epoch) or not member.dropped
 
 
 def dropped(

@@ -59,7 +59,7 @@ class RateLimits(Feature[_RateOf]):
             self._release,
             on_change=self._apply_view,
             has_state=self._has_counts,
-            replicated=True,
+            replicated=lambda: True,
             accepts_any_key=True,
             drop_after=limits.DROP_SECONDS,
             with_clients=True,

@@ -27,5 +27,11 @@ STORE_OPEN_SECONDS: Final = 30
 STORE_RECONNECT_SECONDS: Final = 0.2
 """The pause after a failed attempt to connect."""
 
+STORE_CANCEL_SECONDS: Final = 1
+"""How long PostgreSQL has to accept a cancel request, before the connection is shut down."""
+
+STORE_CONNECTIONS_MAX: Final = 3
+"""A node's connections to PostgreSQL, with those on which a cancelled statement still runs."""
+
 WAL_BYTES: Final = 16 << 20
 """The size from which SQLite's write-ahead log is copied into the database, and emptied."""

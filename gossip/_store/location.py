@@ -23,8 +23,11 @@ def without_password(location: str) -> str:
     return f"{scheme}://{rest.rpartition('@')[2].partition('?')[0]}"
 
 
-def connect(location: str, create: bool) -> SqlEngine:
-    """Blocks. This or `prepare` raises StoreError if there is no store and `create` is false."""
+def connect(location: str, create: bool, client: str = "") -> SqlEngine:
+    """Blocks. This or `prepare` raises StoreError if there is no store and `create` is false.
+
+    `client` is a word that all connections of one node have in common, and no others.
+    """
     if engine_name(location) == "sqlite":
         from gossip._store.sqlite import SQLite
 
@@ -33,7 +36,7 @@ def connect(location: str, create: bool) -> SqlEngine:
         from gossip._store.postgres import PostgreSQL
     except ImportError:
         raise StoreError(f"it needs psycopg: {install_hint('psycopg[binary]')}") from None
-    return PostgreSQL(location, create)
+    return PostgreSQL(location, create, client)
 
 
 @lru_cache(maxsize=1024)

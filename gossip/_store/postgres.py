@@ -10,6 +10,7 @@ from __future__ import annotations
 import _socket
 import os
 import re
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
@@ -18,9 +19,10 @@ import psycopg
 from psycopg import errors
 from psycopg.conninfo import conninfo_to_dict
 
+from gossip._io import gevent_compat
 from gossip._store import limits
 from gossip._store.engine import SqlEngine, require_format
-from gossip._store.rows import FORMAT, Damaged, Get, Row, StoreError, Swap, Unreachable
+from gossip._store.rows import FORMAT, Cancelled, Damaged, Get, Row, StoreError, Swap, Unreachable
 
 _DEFAULTS: dict[str, Any] = {
     "fallback_application_name": "gossip",
@@ -39,6 +41,7 @@ INSERT INTO gossip_store VALUES ('format', '', {FORMAT}, 0, 0, '') ON CONFLICT D
 _SERVER = """
 SELECT pg_backend_pid(), pg_is_in_recovery(), to_regclass('gossip_store') IS NOT NULL
 """
+_RUNNING = "SELECT count(*) FROM pg_stat_activity WHERE state = 'active' AND strpos(query, ?) = 1"
 _SESSION = f"""
 SET statement_timeout = {limits.STORE_SECONDS * 1000};
 SET plan_cache_mode = force_generic_plan;
@@ -80,7 +83,7 @@ _WRONG_SETTING = re.compile(
 
 
 class PostgreSQL(SqlEngine):
-    def __init__(self, url: str, create: bool) -> None:
+    def __init__(self, url: str, create: bool, client: str = "") -> None:
         try:
             given: dict[str, Any] = conninfo_to_dict(url)
         except (psycopg.Error, ValueError):  # the text would quote the URL
@@ -98,6 +101,11 @@ class PostgreSQL(SqlEngine):
         # A descriptor of its own, which libpq cannot close while another thread uses it.
         self._socket = _socket.socket(fileno=os.dup(self._db.fileno()))
         self._create, self._is_direct, self._statements = create, False, 0
+        self._client, self._connected_at = client, time.monotonic()
+        self._comment = f"/* gossip {client} */"  # begins each statement, for `_RUNNING`
+        self._is_cancelled = False
+        self._closing = gevent_compat.original("_thread", "allocate_lock")()
+        self._db.add_notice_handler(self._on_notice)
 
     def prepare(self) -> None:
         [(process, is_standby, exists)] = self._query(_SERVER)
@@ -107,14 +115,23 @@ class PostgreSQL(SqlEngine):
             raise StoreError("the database has no table gossip_store")
         if not exists:
             self._execute(_CREATE, None)
-        found = self._query("SELECT version FROM gossip_store WHERE space = 'format'")
-        if not found:
-            raise StoreError("its table gossip_store was emptied, or belongs to another program")
-        require_format(found[0][0])
         # A pooler invents the ID of the process. Its sessions are shared, so they stay as they are.
         if process == self._db.info.backend_pid:
             self._execute(_SESSION, None)
             self._is_direct, self._db.prepare_threshold = True, 0
+        if self._client and not self._create:
+            self._await_earlier_statements()
+        found = self._query("SELECT version FROM gossip_store WHERE space = 'format'")
+        if not found:
+            raise StoreError("its table gossip_store was emptied, or belongs to another program")
+        require_format(found[0][0])
+
+    def _await_earlier_statements(self) -> None:
+        """A statement can outlast its cancel request, as on a disk that hangs. The server then
+        keeps its connection. So the last connection that is allowed only waits."""
+        with suppress(StoreError):  # the role may not read the view, or the next query fails, too
+            while self._query(_RUNNING, self._comment)[0][0] >= limits.STORE_CONNECTIONS_MAX:
+                time.sleep(limits.STORE_RECONNECT_SECONDS)
 
     def swap(self, swaps: Sequence[Swap]) -> list[bool]:
         # All workers lock rows in the same order, because a deadlock stalls them for a second.
@@ -134,18 +151,40 @@ class PostgreSQL(SqlEngine):
         try:
             self._socket.recv(1, _socket.MSG_PEEK | _socket.MSG_DONTWAIT)
         except BlockingIOError:
-            return not self._db.closed
+            return not (self._db.closed or self._is_cancelled)
         except OSError:
             pass
         return False
 
     def interrupt(self) -> None:
+        self._is_cancelled = True
+        try:
+            gevent_compat.real_thread("gossip store cancel", self._cancel).start()
+        except RuntimeError:  # no thread can be started
+            self._shut_down()
+
+    def _cancel(self) -> None:
+        """A server that waits for a lock or a standby does not notice a closed connection. The
+        request comes first, because a pooler forwards it only for a client that is connected."""
+        with self._closing:
+            # Before psycopg 3.2 and libpq 17, the request could block the process for minutes.
+            with suppress(psycopg.Error, AttributeError):
+                if psycopg.capabilities.has_cancel_safe():
+                    self._db.cancel_safe(timeout=limits.STORE_CANCEL_SECONDS)
+            self._shut_down()
+
+    def _on_notice(self, notice: errors.Diagnostic) -> None:
+        # If anyone cancels its wait for a standby, a commit succeeds with nothing but this warning.
+        self._is_cancelled |= notice.source_function == "SyncRepWaitForLSN"
+
+    def _shut_down(self) -> None:
         with suppress(OSError):
             self._socket.shutdown(_socket.SHUT_RDWR)
 
     def close(self) -> None:
-        self._db.close()
-        self._socket.close()
+        with self._closing:
+            self._db.close()
+            self._socket.close()
 
     def _query(self, sql: str, *parameters: object) -> list[Any]:
         return self._execute(sql.replace("?", "%s"), parameters)
@@ -159,19 +198,29 @@ class PostgreSQL(SqlEngine):
     def _execute(
         self, sql: str, parameters: Sequence[object] | None, prepare: bool = False
     ) -> list[Any]:
-        attempts = _ATTEMPTS
-        while True:
+        sql, attempts = self._comment + sql, _ATTEMPTS
+        while not self._is_cancelled:
             try:
                 cursor = self._db.execute(sql, parameters, prepare=prepare, binary=bool(parameters))
-                return [] if parameters is None else cursor.fetchall()
+                if not self._is_cancelled:
+                    return [] if parameters is None else cursor.fetchall()
             except (errors.DeadlockDetected, errors.SerializationFailure) as error:
                 attempts -= 1  # the server has undone the statement, so it can run again
                 if not attempts:
                     raise _explain(error) from None
             except psycopg.Error as error:
-                if isinstance(error, errors.ReadOnlySqlTransaction | errors.UndefinedTable):
-                    self.interrupt()  # a new connection finds the primary, and checks the ID
-                raise _explain(error) from None
+                if self._needs_new_connection(error):
+                    self._shut_down()
+                if not self._is_cancelled:
+                    raise _explain(error) from None
+        raise Cancelled("a statement was cancelled while it waited, as for a lock or a standby")
+
+    def _needs_new_connection(self, error: psycopg.Error) -> bool:
+        """A new connection finds the primary, and checks the ID. But a database can stay read-only
+        for hours, in which each write must not cost a connection."""
+        if isinstance(error, errors.ReadOnlySqlTransaction):
+            return time.monotonic() - self._connected_at >= limits.STORE_SECONDS
+        return isinstance(error, errors.UndefinedTable)
 
 
 def _explain(error: psycopg.Error) -> StoreError:

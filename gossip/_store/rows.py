@@ -20,6 +20,10 @@ class Unreachable(StoreError):
     """The connection has failed, for a cause that may pass, such as a restart or a failover."""
 
 
+class Cancelled(Unreachable):
+    """A statement was cancelled. Its writes may be visible, although no standby has them."""
+
+
 class Damaged(StoreError):
     """A part of the store cannot be read. Other requests may still succeed."""
 

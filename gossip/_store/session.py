@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 from xxhash import xxh3_64_hexdigest
 
 from gossip._store.engine import Engine
-from gossip._store.rows import Conflict, Get, StoreError, Swap
+from gossip._store.rows import Cancelled, Conflict, Get, StoreError, Swap
 
 Request: TypeAlias = Swap | Get | Callable[[Engine], object]
 
@@ -27,6 +27,7 @@ class Session:
         self._connect, self._own_space = connect, own_space
         self.id, self.created, self.commits = "", False, 0
         self.engine: Engine | None = None
+        self._has_cancelled_write = False
 
     def run(self, requests: Sequence[Request]) -> list[Any]:
         """Returns the result or the StoreError of each request. The writes share a commit."""
@@ -35,6 +36,8 @@ class Session:
             try:
                 found = self._execute([requests[number] for number in numbers])
             except Exception as error:
+                if isinstance(error, Cancelled) and isinstance(requests[numbers[0]], Swap):
+                    self._has_cancelled_write = True
                 kind = type(error) if isinstance(error, StoreError) else StoreError
                 found = [kind(str(error) or repr(error))] * len(numbers)
                 if self.engine is None:  # one attempt to connect is enough for a batch
@@ -53,6 +56,8 @@ class Session:
         if engine is None or not engine.is_connected():
             self.close()
             engine = self._reconnect()
+        if self._has_cancelled_write:
+            self._await_standby(engine)
         if isinstance(step[0], Get):
             return engine.get(step)
         if not isinstance(step[0], Swap):
@@ -63,6 +68,17 @@ class Session:
             each.new if is_written else Conflict("another member has changed it")
             for each, is_written in zip(step, written, strict=True)
         ]
+
+    def _await_standby(self, engine: Engine) -> None:
+        """Commits a write, after which a synchronous standby has all earlier commits, too.
+
+        Until then, a read could confirm a cancelled write that a failover would lose.
+        """
+        get, new = Get(self._own_space, b"probe"), int.from_bytes(os.urandom(7)) + 1
+        while self._has_cancelled_write:
+            [row] = engine.get([get])
+            [is_written] = engine.swap([Swap(get.space, get.key, row.version, new, b"")])
+            self._has_cancelled_write = not is_written
 
     def _reconnect(self) -> Engine:
         self.engine = engine = self._connect(not self.id)

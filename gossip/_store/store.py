@@ -63,8 +63,8 @@ class Store:
         else:
             if self._engine == "sqlite":  # the program may change its working directory
                 location = os.path.abspath(location)
-            session = Session(partial(connect, location), full_space(label, _OWN))
-            self._runner = ThreadRunner(session)
+            new_engine = partial(connect, location, client=os.urandom(8).hex())
+            self._runner = ThreadRunner(Session(new_engine, full_space(label, _OWN)))
         name = f"the store at {self._location}"
         self._queue = Queue(self._runner, name, self._on_failure, self._on_write)
         self._random = random.Random(os.urandom(16))
@@ -108,7 +108,7 @@ class Store:
                 await asyncio.wait([self.get(_OWN, b"id")])
         finally:
             closed = self.abandon()
-        if self.error is not None:
+        if self.error is not None or not self.id:
             self._runner.interrupt()
         await asyncio.wait([closed], timeout=limits.STORE_SECONDS)
 

@@ -1,7 +1,7 @@
 import pytest
 
 from gossip._store import postgres as engine
-from tests.support.postgres import Postgres
+from tests.support.postgres import PgBouncer, Postgres
 
 
 @pytest.fixture(autouse=True)
@@ -14,6 +14,12 @@ def no_statement_timeout(monkeypatch):
 def postgres():
     with Postgres() as server:
         yield server
+
+
+@pytest.fixture(scope="module")
+def pooler(postgres):
+    with PgBouncer(postgres) as pooler:
+        yield pooler
 
 
 @pytest.fixture

@@ -7,14 +7,7 @@ import pytest
 
 from gossip._store import limits
 from gossip._store.postgres import PostgreSQL
-from tests.support.postgres import PgBouncer
 from tests.support.store_suite import CHECKS, run_check
-
-
-@pytest.fixture(scope="module")
-def pooler(postgres):
-    with PgBouncer(postgres) as pooler:
-        yield pooler
 
 
 @pytest.mark.parametrize("check", CHECKS)

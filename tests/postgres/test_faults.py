@@ -19,11 +19,9 @@ from gossip.cli.main import main
 from tests.interop.lab.postgres import POSTGRES
 from tests.support.manual import block
 from tests.support.nodes import serf_node
-from tests.support.postgres import PASSWORD, PgBouncer, Postgres
+from tests.support.postgres import OTHERS, PASSWORD, PgBouncer, Postgres
 from tests.support.store_suite import Stores, all_rows, outcomes
 from tests.support.waiting import SECONDS_MAX, until
-
-OTHERS = "FROM pg_stat_activity WHERE application_name = 'gossip' AND datname = current_database()"
 
 
 async def assert_refused(url, text):
@@ -154,7 +152,9 @@ async def test_a_new_connection_whose_first_query_hangs_is_replaced(postgres, da
             other.execute("LOCK TABLE gossip_store")
             store._queue.patience = 1
             store.get("s", b"k")
-            await until(lambda: waiting_for_locks(postgres, database) > 1)
+            waiting = f"SELECT max(backend_start) {OTHERS} AND wait_event_type = 'Lock'"
+            first = await until(lambda: postgres.sql(waiting, database))
+            await until(lambda: postgres.sql(waiting, database) not in ("", first))
             store._queue.patience = SECONDS_MAX
         await until(lambda: not connect.problems.recent())
 

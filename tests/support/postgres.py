@@ -15,6 +15,7 @@ from tests.support.waiting import stall
 
 PASSWORD = "s3cret-pa55"
 SECONDS_MAX = 120
+OTHERS = "FROM pg_stat_activity WHERE application_name = 'gossip' AND datname = current_database()"
 NO_ROOT = ["unshare", "--user", "--map-user=1000", "--map-group=1000"]  # both refuse root
 
 

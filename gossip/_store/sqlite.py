@@ -27,6 +27,7 @@ from gossip._store.sqlite_connection import Connection
 APPLICATION_ID = int.from_bytes(b"gsip")
 _BUSY_SECONDS = limits.STORE_SECONDS - 1.5  # so that a request fails with the better message
 _CHECKPOINT_BUSY_SECONDS = 0.05  # all writers wait while a checkpoint waits for readers
+_GETS_MAX = 999 // len(Get._fields)  # before 3.32, a statement has at most 999 parameters
 
 # A commit writes whole pages to the log, so small pages make it cheaper.
 _CREATE = f"""
@@ -106,8 +107,10 @@ class SQLite(SqlEngine):
 
     def get(self, gets: Sequence[Get]) -> list[Row]:
         rows = [Row(each.key) for each in gets]
-        for number, *columns in self._query(_select(len(gets)), *chain.from_iterable(gets)):
-            rows[number] = Row(gets[number].key, *columns)
+        for at in range(0, len(gets), _GETS_MAX):
+            part = gets[at : at + _GETS_MAX]
+            for number, *columns in self._query(_select(len(part)), *chain.from_iterable(part)):
+                rows[at + number] = Row(part[number].key, *columns)
         return rows
 
     def exclude_workers(self) -> None:

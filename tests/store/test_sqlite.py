@@ -96,6 +96,17 @@ def test_a_page_costs_no_more_in_a_large_space(tmp_path):
     assert steps(20_000) < 1.1 * steps(1000)
 
 
+async def test_no_statement_has_more_parameters_than_sqlite_before_3_32_allows(tmp_path):
+    keys = [b"%d" % number for number in range(700)]
+    async with Stores(tmp_path) as connect:
+        store = await connect()
+        with store._runner.session.engine._connection as db:
+            db.setlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER, 999)
+        await asyncio.gather(*(store.swap("s", key, 0, key) for key in keys))
+        rows = await store.get_many("s", [b"absent", *keys])
+    assert [row.value for row in rows] == [None, *keys]
+
+
 async def test_a_network_file_system_is_refused(tmp_path, monkeypatch):
     monkeypatch.setattr(mounts, "MOUNTS", tmp_path / "mounts")
     mounts.MOUNTS.write_text(

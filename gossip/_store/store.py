@@ -32,6 +32,7 @@ LOST = "lost/"
 _OWN = "store"
 _LOG_PAUSE_SECONDS = 10
 _OPEN_PAUSE_SECONDS = 0.5
+_SWITCHES = ("false", "none", "null", "no", "off", "0", "true", "yes", "on", "1")
 
 
 class Problems(Protocol):
@@ -77,6 +78,12 @@ class Store:
 
     async def open(self) -> None:
         """Raises ConfigError. Call `close` in either case."""
+        if self._location.lower() in _SWITCHES:
+            _log.warning(
+                "%s: the store %r is the name of a folder, %s. To run without a store, leave "
+                "GOSSIP_STORE empty",
+                *(self._node, self._location, os.path.abspath(self._location)),
+            )
         try:
             await self._connect()
         except StoreError as error:

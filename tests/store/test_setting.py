@@ -81,6 +81,18 @@ def test_no_repr_shows_the_password(url):
     assert without_password(url) == "postgresql://db:5/site"
 
 
+@pytest.mark.parametrize(("value", "warns"), [("false", 2), ("None", 2), ("./false", 0)])
+async def test_a_word_that_looks_like_a_switch_is_a_folder_with_a_warning_at_each_start(
+    value, warns, tmp_path, monkeypatch, caplog
+):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("GOSSIP_STORE", value)
+    for _ in range(2):
+        async with serf_node("a"):
+            assert (tmp_path / value / "store.db").exists()
+    assert caplog.text.count(f"is the name of a folder, {tmp_path / value}.") == warns
+
+
 async def test_a_missing_psycopg_is_named(monkeypatch):
     monkeypatch.setitem(sys.modules, "gossip._store.postgres", None)
     with pytest.raises(gossip.ConfigError, match="pip install 'psycopg"):

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator
 from itertools import zip_longest
 
 from gossip._store import limits
-from gossip._store.engine import COPYING, SqlEngine
-from gossip._store.rows import Row, StoreError, Swap
+from gossip._store.engine import COPYING, OWN, SqlEngine
+from gossip._store.location import split_space
+from gossip._store.rows import Get, Row, StoreError, Swap
 
 
 def spaces_of(engine: SqlEngine) -> list[str]:
@@ -30,11 +32,11 @@ def delete_all(engine: SqlEngine, space: str) -> int:
     )
 
 
-def copy(source: SqlEngine, target: SqlEngine, advance: Callable[[int], object]) -> None:
+def copy(source: SqlEngine, target: SqlEngine, advance: Callable[[int], object]) -> bool:
     """Calls `advance` with a number of rows, when they are written and again when they are checked.
 
     Until the copy is checked, the target has a row that makes workers refuse it. The next copy
-    replaces what such a target holds.
+    replaces what such a target holds. Returns False if the source has changed since the check.
     """
     if target.is_unfinished():
         for space in spaces_of(target):
@@ -48,21 +50,28 @@ def copy(source: SqlEngine, target: SqlEngine, advance: Callable[[int], object])
         for page in pages(source, space):
             _write(target, [Swap(space, row.key, 0, *row[1:]) for row in page])
             advance(len(page))
-    is_equal = all(_is_equal(source, target, space, advance) for space in spaces)
-    if not (is_equal and spaces_of(source) == spaces == spaces_of(target)):
+    if not _is_equal(source, target, True, advance):
         raise StoreError("the copy differs from the source: stop all workers, and copy again")
+    is_current = _is_equal(source, target, False, lambda _: None)  # each write changes a version
+    for own in (space for space in spaces if split_space(space)[1] == OWN):
+        # With the same ID, workers would take the copy for the source.
+        [row] = target.get([Get(own, b"id")])
+        target.swap([Swap(own, row.key, row.version, row.version + 1, os.urandom(8))])
     target.swap([Swap(COPYING, b"", 1, 0, None)])
     target.sync()
+    return is_current
 
 
 def _is_equal(
-    source: SqlEngine, target: SqlEngine, space: str, advance: Callable[[int], object]
+    source: SqlEngine, target: SqlEngine, values: bool, advance: Callable[[int], object]
 ) -> bool:
-    for original, copied in zip_longest(pages(source, space), pages(target, space)):
-        if original != copied:
-            return False
-        advance(len(original))
-    return True
+    for space in (spaces := spaces_of(target)):
+        both = pages(source, space, values), pages(target, space, values)
+        for original, copied in zip_longest(*both):
+            if original != copied:
+                return False
+            advance(len(original))
+    return spaces_of(source) == spaces
 
 
 def _write(engine: SqlEngine, swaps: list[Swap]) -> int:

@@ -9,6 +9,8 @@ from typing import Any
 from gossip._store import limits
 from gossip._store.rows import FORMAT, Get, Row, StoreError, Swap
 
+OWN = "store"
+"""The space in which each pool has the ID and the clock of its store."""
 COPYING = "copying"
 """This space has a row while `gossip store copy` fills the store."""
 

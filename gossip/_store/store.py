@@ -16,7 +16,7 @@ from typing import Any, Protocol
 from gossip._io.tasks import spawn
 from gossip._io.virtual_loop_marker import VirtualTimeLoop
 from gossip._store import limits
-from gossip._store.engine import Engine
+from gossip._store.engine import OWN, Engine
 from gossip._store.location import connect, engine_name, full_space, split_space, without_password
 from gossip._store.queue import Queue
 from gossip._store.rows import Conflict, Damaged, Get, Row, StoreError, Swap, Unreachable
@@ -29,7 +29,6 @@ _log = logging.getLogger("gossip")
 
 LOST = "lost/"
 """The prefix of the spaces that keep what `keep_loser` was given."""
-_OWN = "store"
 _LOG_PAUSE_SECONDS = 10
 _OPEN_PAUSE_SECONDS = 0.5
 _SWITCHES = ("false", "none", "null", "no", "off", "0", "true", "yes", "on", "1")
@@ -60,12 +59,12 @@ class Store:
             from gossip._store.model import ModelRunner, model_at
 
             self._engine = "model"
-            self._runner = ModelRunner(model_at(location), node, full_space(label, _OWN))
+            self._runner = ModelRunner(model_at(location), node, full_space(label, OWN))
         else:
             if self._engine == "sqlite":  # the program may change its working directory
                 location = os.path.abspath(location)
             new_engine = partial(connect, location, client=os.urandom(8).hex())
-            self._runner = ThreadRunner(Session(new_engine, full_space(label, _OWN)))
+            self._runner = ThreadRunner(Session(new_engine, full_space(label, OWN)))
         name = f"the store at {self._location}"
         self._queue = Queue(self._runner, name, self._on_failure, self._on_write)
         self._random = random.Random(os.urandom(16))
@@ -98,7 +97,7 @@ class Store:
         deadline, is_logged = self._loop.time() + limits.STORE_OPEN_SECONDS, False
         while True:
             try:
-                await self.get(_OWN, b"id")
+                await self.get(OWN, b"id")
                 return
             except Unreachable as error:
                 if self._loop.time() + _OPEN_PAUSE_SECONDS >= deadline:
@@ -112,7 +111,7 @@ class Store:
         """Waits for the queued requests, but not for a store that hangs."""
         try:
             if self._queue and self.error is None and self.id:
-                await asyncio.wait([self.get(_OWN, b"id")])
+                await asyncio.wait([self.get(OWN, b"id")])
         finally:
             closed = self.abandon()
         if self.error is not None or not self.id:
@@ -220,13 +219,13 @@ class Store:
                 await self._exchange_time()
 
     async def _exchange_time(self) -> None:
-        row = await self.get(_OWN, b"clock")
+        row = await self.get(OWN, b"clock")
         ahead = self.now() - row.used
         if "clock" not in self._tasks or ahead < 0:
             self._clock_offset = row.used / 1000 - self._loop.time()
         elif ahead >= 500:
             with suppress(Conflict):
-                await self.swap(_OWN, b"clock", row.version, b"", used=self.now())
+                await self.swap(OWN, b"clock", row.version, b"", used=self.now())
 
     # Reports.
 
@@ -289,8 +288,8 @@ class Store:
         while self.error is not None:
             await asyncio.sleep(1)
             with suppress(StoreError):
-                row = await self.get(_OWN, b"probe")
-                await self.swap(_OWN, b"probe", row.version, b"")
+                row = await self.get(OWN, b"probe")
+                await self.swap(OWN, b"probe", row.version, b"")
 
     def _start(self, name: str, work: Coroutine[Any, Any, None]) -> None:
         if name in self._tasks and not self._tasks[name].done():

@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager
 import click
 
 from gossip._store.copy import copy, delete_all, pages, spaces_of
-from gossip._store.engine import SqlEngine
+from gossip._store.engine import OWN, SqlEngine
 from gossip._store.location import connect, full_space, split_space, without_password
 from gossip._store.rows import Get, Row, StoreError, Swap
 from gossip._util.text import counted, printable
@@ -110,7 +110,7 @@ def delete(
     """Delete the row KEY of SPACE, or all rows of SPACE."""
     if everything == (key is not None):
         raise click.UsageError("give either a KEY or --all")
-    if space == "store":
+    if space == OWN:
         raise click.UsageError("the space store holds the ID and the clock of the store")
     try:
         data = bytes.fromhex(key or "") if is_hex else os.fsencode(key or "")
@@ -157,5 +157,11 @@ def copy_rows(source: str, target: str) -> None:
                 length=2 * total, label=f"copying {counted(total, 'row')}", file=sys.stderr
             ) as bar,
         ):
-            copy(old, new, bar.update)
+            is_current = copy(old, new, bar.update)
+    if not is_current:
+        click.echo(
+            "warning: the source has changed meanwhile, and the copy lacks those changes: stop all "
+            "workers, and copy to an empty store again",
+            err=True,
+        )
     click.echo(f"copied and checked {counted(total, 'row')}")

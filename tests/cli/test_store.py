@@ -9,6 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 import gossip
+from gossip._store.rows import Swap
 from gossip._store.sqlite import SQLite
 from gossip.cli.main import main
 from tests.support.manual import block
@@ -80,9 +81,36 @@ def test_only_create_and_copy_make_a_store(tmp_path):
 
 
 def test_copy_keeps_all_columns_and_refuses_a_target_with_rows(folder, tmp_path):
-    assert run("copy", folder, tmp_path / "new").endswith("copied and checked 8 rows\n")
+    output = run("copy", folder, tmp_path / "new")
+    assert output.endswith("copied and checked 8 rows\n")
+    assert "warning" not in output
     assert rows(tmp_path / "new") == rows(folder)
     assert "the target is not empty" in run("copy", folder, tmp_path / "new", code=1)
+
+
+def test_a_copy_has_another_id_under_each_label(folder, tmp_path):
+    run("copy", folder, tmp_path / "new")
+    ids = {
+        run("list", "store", "--values", "--store", store, "--label", label)
+        for store in (folder, tmp_path / "new")
+        for label in ("", "shop")
+    }
+    assert len(ids) == 4
+
+
+def test_copy_warns_of_a_change_to_a_row_that_it_has_checked(folder, tmp_path, monkeypatch):
+    """Only a folder can keep workers out. The source's own connection stands in for one."""
+    scan, reads = SQLite.scan, []
+
+    def scan_and_write(self, space, start, values):
+        if self._path.parent == folder and (space, start) == ("shop/store", b""):
+            reads.append(space)
+            if len(reads) == 2:  # the check of the last space
+                assert self.swap([Swap("/store", b"late", 0, 1, b"")]) == [True]
+        return scan(self, space, start, values)
+
+    monkeypatch.setattr(SQLite, "scan", scan_and_write)
+    assert "warning: the source has changed" in run("copy", folder, tmp_path / "new")
 
 
 def test_copy_refuses_a_folder_that_workers_use(folder, tmp_path):

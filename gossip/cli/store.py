@@ -15,6 +15,7 @@ from gossip._store.location import connect, full_space, split_space, without_pas
 from gossip._store.rows import Get, Row, StoreError, Swap
 from gossip._util.text import counted, printable
 from gossip._util.validation import store_problem
+from gossip.cli._entry_json import entry_fields
 from gossip.cli._output import Output, is_interactive, output
 
 
@@ -68,7 +69,7 @@ def command() -> None:
 
 @command.command("list")
 @click.argument("space", required=False)
-@click.option("--values", is_flag=True, help="Also print the value of each row.")
+@click.option("--values", is_flag=True, help="Also print each value; JSON decodes entries.")
 @_store
 @_label
 @output
@@ -78,7 +79,7 @@ def list_rows(space: str | None, values: bool, store: str, label: str, out: Outp
         if space is not None:
             for page in pages(engine, _require_space(engine, label, space), values):
                 for row in page:
-                    _print_row(row, out)
+                    _print_row(space, row, out)
             return
         found = [(*split_space(each), engine.count(each)) for each in spaces_of(engine)]
     if out.as_json:
@@ -88,10 +89,12 @@ def list_rows(space: str | None, values: bool, store: str, label: str, out: Outp
         out.table(("LABEL", "SPACE", "ROWS"), found, right="ROWS")
 
 
-def _print_row(row: Row, out: Output) -> None:
+def _print_row(space: str, row: Row, out: Output) -> None:
     key = row.key.decode(errors="backslashreplace")
     if out.as_json:
         value = {} if row.value is None else {"value_hex": row.value.hex()}
+        if row.value is not None and space.startswith(("entries/", "lost/entries/")):
+            value |= entry_fields(row.value)
         out.json({"key": key, "key_hex": row.key.hex(), **value})
     else:
         out.line(key if row.value is None else f"{key}  {row.value!r}")

@@ -52,11 +52,8 @@ def test_list_shows_spaces_keys_and_values(folder):
     assert run("list", "entries/site/é") == "\n\\x1b\\xff\nalice\n"
     assert "alice  b'valice'\n" in run("list", "entries/site/é", "--values")
     *_, last = run("list", "entries/site/é", "--values", "--format", "json").splitlines()
-    assert json.loads(last) == {
-        "key": "alice",
-        "key_hex": "616c696365",
-        "value_hex": "76616c696365",
-    }
+    fields = {"key": "alice", "key_hex": "616c696365", "value_hex": "76616c696365"}
+    assert json.loads(last).items() >= fields.items()
     assert "has no rows in entries with the label ''" in run("list", "entries", code=1)
 
 

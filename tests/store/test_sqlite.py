@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 import sqlite3
 import stat
 import subprocess
@@ -14,6 +15,7 @@ import gossip
 from gossip._store import limits, mounts
 from gossip._store.rows import Damaged, Get, StoreError, Swap
 from gossip._store.sqlite import APPLICATION_ID, SQLite
+from tests.support.manual import block
 from tests.support.nodes import serf_node
 from tests.support.store_suite import Stores, all_rows
 from tests.support.waiting import until
@@ -159,14 +161,26 @@ async def test_a_file_that_is_moved_away_is_noticed_and_no_empty_one_replaces_it
         assert (await store.get("s", b"k")).value == b"v"
 
 
-async def test_a_backup_of_a_running_store_opens(tmp_path):
-    (tmp_path / "restored").mkdir()
-    async with Stores(tmp_path) as connect:
-        await (await connect()).swap("s", b"k", 0, b"v")
-        sql(tmp_path, "VACUUM INTO ?", str(tmp_path / "restored/store.db"))
-    async with Stores(tmp_path / "restored") as connect:
-        assert (await (await connect()).get("s", b"k")).value == b"v"
-    assert sql(tmp_path / "restored", "PRAGMA journal_mode") == [("wal",)]
+@pytest.mark.skipif(not shutil.which("sqlite3"), reason="needs the program sqlite3")
+async def test_the_backup_of_the_manual_is_private_can_be_repeated_and_opens(tmp_path):
+    site, backup = tmp_path / "site", tmp_path / "backup"
+    script = block("docs/store.md", "VACUUM INTO").replace("/backup", str(backup))
+    command = "sh", "-c", script.replace("/var/lib/site", str(site))
+    backup.mkdir()
+    (backup / "store.new").write_text("left by a backup that was interrupted")
+    async with Stores(site) as connect:
+        store, version = await connect(), 0
+        for value in b"first", b"second":
+            version = await store.swap("s", b"k", version, value)
+            subprocess.run(command, check=True, umask=0)
+    subprocess.run(command, check=True, umask=0)  # also while no worker runs
+    (site / "store.db").unlink()
+    assert subprocess.run(command, capture_output=True).returncode  # and keeps the last backup
+    modes = {each.name: stat.S_IMODE(each.stat().st_mode) for each in backup.iterdir()}
+    assert modes == {"store.db": 0o600}
+    async with Stores(backup) as connect:
+        assert (await (await connect()).get("s", b"k")).value == b"second"
+    assert sql(backup, "PRAGMA journal_mode") == [("wal",)]
 
 
 def test_the_log_is_emptied_but_not_while_a_reader_needs_it(tmp_path, monkeypatch):

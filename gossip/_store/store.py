@@ -7,7 +7,7 @@ import logging
 import os
 import random
 import shlex
-from collections.abc import AsyncIterator, Coroutine, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
 from operator import methodcaller
@@ -47,6 +47,7 @@ class Store:
 
     Attributes:
         id: equal for all nodes that share the store and the label.
+        copies_share_id: whether a restored dump has that ID, too. See `is_shared`.
         error: the last failure, until a write succeeds.
     """
 
@@ -72,7 +73,7 @@ class Store:
         self._reported: dict[str, int] = {}
         self._clock_offset = -self._loop.time()
         self._is_logged, self._quiet_until = False, 0.0
-        self.id = ""
+        self.id, self.copies_share_id = "", self._engine == "postgresql"
         self.error: str | None = None
 
     async def open(self) -> None:
@@ -196,6 +197,23 @@ class Store:
 
         return self._queue.put(check)
 
+    # Copies.
+
+    async def is_shared(self, peer_has_token: Callable[[bytes], Awaitable[bool]]) -> bool:
+        """Whether a peer can read what this node writes now. No property of a database says that:
+        a snapshot keeps them all, and a failover by logical replication keeps none."""
+        token, version = os.urandom(8), self._new_version()
+        key = _token_key(token)
+        try:
+            await self._queue.put(Swap(full_space(self._label, OWN), key, 0, version, b""))
+            # A failover may have lost the row.
+            return await peer_has_token(token) or not await self.has_token(token)
+        finally:
+            self.swap(OWN, key, version, None)
+
+    async def has_token(self, token: bytes) -> bool:
+        return bool((await self.get(OWN, _token_key(token))).version)
+
     # The clock.
 
     async def start_clock(self) -> None:
@@ -296,3 +314,7 @@ class Store:
             work.close()
         else:
             self._tasks[name] = spawn(work)
+
+
+def _token_key(token: bytes) -> bytes:
+    return f"token {token.hex()}".encode()

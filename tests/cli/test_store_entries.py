@@ -106,6 +106,7 @@ def test_a_row_that_is_empty_or_not_valid_does_not_end_the_list(tmp_path):
     assert ["error" in row for row in rows] == [each is None for each in entries]
 
 
+@pytest.mark.slow
 @settings(max_examples=100)
 @given(st.binary(max_size=24))
 def test_any_bytes_give_valid_json(data):

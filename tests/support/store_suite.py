@@ -163,6 +163,20 @@ async def a_loser_is_kept_and_reported(connect):
     assert problem.text.endswith("gossip store list lost/s --values --label shop")
 
 
+async def a_token_shows_whether_rows_are_shared_and_leaves_no_row(connect):
+    store, same, other = await connect(), await connect(), await connect("other")
+    assert await store.is_shared(same.has_token)
+    assert not await store.is_shared(other.has_token)
+
+    async def lose_it_in_a_failover(token):
+        *_, row = await all_rows(store, "store")
+        await store.swap("store", row.key, row.version, None)
+        return False
+
+    assert await store.is_shared(lose_it_in_a_failover)
+    assert [row.key for row in await all_rows(store, "store")] == [b"id"]
+
+
 async def closing_waits_for_queued_writes_and_refuses_later_ones(connect):
     store = await connect()
     store.swap("s", b"k", 0, b"last")
@@ -182,5 +196,6 @@ CHECKS = [
     labels_share_no_row_and_names_are_never_sql,
     what_is_too_large_is_refused_alone,
     a_loser_is_kept_and_reported,
+    a_token_shows_whether_rows_are_shared_and_leaves_no_row,
     closing_waits_for_queued_writes_and_refuses_later_ones,
 ]

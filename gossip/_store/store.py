@@ -7,7 +7,7 @@ import logging
 import os
 import random
 import shlex
-from collections.abc import AsyncIterator, Coroutine, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
 from operator import methodcaller
@@ -16,7 +16,7 @@ from typing import Any, Protocol
 from gossip._io.tasks import spawn
 from gossip._io.virtual_loop_marker import VirtualTimeLoop
 from gossip._store import limits
-from gossip._store.engine import Engine
+from gossip._store.engine import OWN, Engine
 from gossip._store.location import connect, engine_name, full_space, split_space, without_password
 from gossip._store.queue import Queue
 from gossip._store.rows import Conflict, Damaged, Get, Row, StoreError, Swap, Unreachable
@@ -29,9 +29,9 @@ _log = logging.getLogger("gossip")
 
 LOST = "lost/"
 """The prefix of the spaces that keep what `keep_loser` was given."""
-_OWN = "store"
 _LOG_PAUSE_SECONDS = 10
 _OPEN_PAUSE_SECONDS = 0.5
+_SWITCHES = ("false", "none", "null", "no", "off", "0", "true", "yes", "on", "1")
 
 
 class Problems(Protocol):
@@ -47,6 +47,7 @@ class Store:
 
     Attributes:
         id: equal for all nodes that share the store and the label.
+        copies_share_id: whether a restored dump has that ID, too. See `is_shared`.
         error: the last failure, until a write succeeds.
     """
 
@@ -59,12 +60,12 @@ class Store:
             from gossip._store.model import ModelRunner, model_at
 
             self._engine = "model"
-            self._runner = ModelRunner(model_at(location), node, full_space(label, _OWN))
+            self._runner = ModelRunner(model_at(location), node, full_space(label, OWN))
         else:
             if self._engine == "sqlite":  # the program may change its working directory
                 location = os.path.abspath(location)
-            session = Session(partial(connect, location), full_space(label, _OWN))
-            self._runner = ThreadRunner(session)
+            new_engine = partial(connect, location, client=os.urandom(8).hex())
+            self._runner = ThreadRunner(Session(new_engine, full_space(label, OWN)))
         name = f"the store at {self._location}"
         self._queue = Queue(self._runner, name, self._on_failure, self._on_write)
         self._random = random.Random(os.urandom(16))
@@ -72,11 +73,17 @@ class Store:
         self._reported: dict[str, int] = {}
         self._clock_offset = -self._loop.time()
         self._is_logged, self._quiet_until = False, 0.0
-        self.id = ""
+        self.id, self.copies_share_id = "", self._engine == "postgresql"
         self.error: str | None = None
 
     async def open(self) -> None:
         """Raises ConfigError. Call `close` in either case."""
+        if self._location.lower() in _SWITCHES:
+            _log.warning(
+                "%s: the store %r is the name of a folder, %s. To run without a store, leave "
+                "GOSSIP_STORE empty",
+                *(self._node, self._location, os.path.abspath(self._location)),
+            )
         try:
             await self._connect()
         except StoreError as error:
@@ -91,7 +98,7 @@ class Store:
         deadline, is_logged = self._loop.time() + limits.STORE_OPEN_SECONDS, False
         while True:
             try:
-                await self.get(_OWN, b"id")
+                await self.get(OWN, b"id")
                 return
             except Unreachable as error:
                 if self._loop.time() + _OPEN_PAUSE_SECONDS >= deadline:
@@ -105,10 +112,10 @@ class Store:
         """Waits for the queued requests, but not for a store that hangs."""
         try:
             if self._queue and self.error is None and self.id:
-                await asyncio.wait([self.get(_OWN, b"id")])
+                await asyncio.wait([self.get(OWN, b"id")])
         finally:
             closed = self.abandon()
-        if self.error is not None:
+        if self.error is not None or not self.id:
             self._runner.interrupt()
         await asyncio.wait([closed], timeout=limits.STORE_SECONDS)
 
@@ -190,6 +197,23 @@ class Store:
 
         return self._queue.put(check)
 
+    # Copies.
+
+    async def is_shared(self, peer_has_token: Callable[[bytes], Awaitable[bool]]) -> bool:
+        """Whether a peer can read what this node writes now. No property of a database says that:
+        a snapshot keeps them all, and a failover by logical replication keeps none."""
+        token, version = os.urandom(8), self._new_version()
+        key = _token_key(token)
+        try:
+            await self._queue.put(Swap(full_space(self._label, OWN), key, 0, version, b""))
+            # A failover may have lost the row.
+            return await peer_has_token(token) or not await self.has_token(token)
+        finally:
+            self.swap(OWN, key, version, None)
+
+    async def has_token(self, token: bytes) -> bool:
+        return bool((await self.get(OWN, _token_key(token))).version)
+
     # The clock.
 
     async def start_clock(self) -> None:
@@ -213,13 +237,13 @@ class Store:
                 await self._exchange_time()
 
     async def _exchange_time(self) -> None:
-        row = await self.get(_OWN, b"clock")
+        row = await self.get(OWN, b"clock")
         ahead = self.now() - row.used
         if "clock" not in self._tasks or ahead < 0:
             self._clock_offset = row.used / 1000 - self._loop.time()
         elif ahead >= 500:
             with suppress(Conflict):
-                await self.swap(_OWN, b"clock", row.version, b"", used=self.now())
+                await self.swap(OWN, b"clock", row.version, b"", used=self.now())
 
     # Reports.
 
@@ -282,11 +306,15 @@ class Store:
         while self.error is not None:
             await asyncio.sleep(1)
             with suppress(StoreError):
-                row = await self.get(_OWN, b"probe")
-                await self.swap(_OWN, b"probe", row.version, b"")
+                row = await self.get(OWN, b"probe")
+                await self.swap(OWN, b"probe", row.version, b"")
 
     def _start(self, name: str, work: Coroutine[Any, Any, None]) -> None:
         if name in self._tasks and not self._tasks[name].done():
             work.close()
         else:
             self._tasks[name] = spawn(work)
+
+
+def _token_key(token: bytes) -> bytes:
+    return f"token {token.hex()}".encode()

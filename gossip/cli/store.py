@@ -10,11 +10,12 @@ from contextlib import closing, contextmanager
 import click
 
 from gossip._store.copy import copy, delete_all, pages, spaces_of
-from gossip._store.engine import SqlEngine
+from gossip._store.engine import OWN, SqlEngine
 from gossip._store.location import connect, full_space, split_space, without_password
 from gossip._store.rows import Get, Row, StoreError, Swap
 from gossip._util.text import counted, printable
 from gossip._util.validation import store_problem
+from gossip.cli._entry_json import entry_fields
 from gossip.cli._output import Output, is_interactive, output
 
 
@@ -68,7 +69,7 @@ def command() -> None:
 
 @command.command("list")
 @click.argument("space", required=False)
-@click.option("--values", is_flag=True, help="Also print the value of each row.")
+@click.option("--values", is_flag=True, help="Also print each value; JSON decodes entries.")
 @_store
 @_label
 @output
@@ -78,7 +79,7 @@ def list_rows(space: str | None, values: bool, store: str, label: str, out: Outp
         if space is not None:
             for page in pages(engine, _require_space(engine, label, space), values):
                 for row in page:
-                    _print_row(row, out)
+                    _print_row(space, row, out)
             return
         found = [(*split_space(each), engine.count(each)) for each in spaces_of(engine)]
     if out.as_json:
@@ -88,10 +89,12 @@ def list_rows(space: str | None, values: bool, store: str, label: str, out: Outp
         out.table(("LABEL", "SPACE", "ROWS"), found, right="ROWS")
 
 
-def _print_row(row: Row, out: Output) -> None:
+def _print_row(space: str, row: Row, out: Output) -> None:
     key = row.key.decode(errors="backslashreplace")
     if out.as_json:
         value = {} if row.value is None else {"value_hex": row.value.hex()}
+        if row.value is not None and space.startswith(("entries/", "lost/entries/")):
+            value |= entry_fields(row.value)
         out.json({"key": key, "key_hex": row.key.hex(), **value})
     else:
         out.line(key if row.value is None else f"{key}  {row.value!r}")
@@ -110,7 +113,7 @@ def delete(
     """Delete the row KEY of SPACE, or all rows of SPACE."""
     if everything == (key is not None):
         raise click.UsageError("give either a KEY or --all")
-    if space == "store":
+    if space == OWN:
         raise click.UsageError("the space store holds the ID and the clock of the store")
     try:
         data = bytes.fromhex(key or "") if is_hex else os.fsencode(key or "")
@@ -157,5 +160,11 @@ def copy_rows(source: str, target: str) -> None:
                 length=2 * total, label=f"copying {counted(total, 'row')}", file=sys.stderr
             ) as bar,
         ):
-            copy(old, new, bar.update)
+            is_current = copy(old, new, bar.update)
+    if not is_current:
+        click.echo(
+            "warning: the source has changed meanwhile, and the copy lacks those changes: stop all "
+            "workers, and copy to an empty store again",
+            err=True,
+        )
     click.echo(f"copied and checked {counted(total, 'row')}")

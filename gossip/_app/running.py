@@ -78,6 +78,7 @@ class RunningApp:
         await app.until(
             lambda: channel.peers.keys() - app.silent <= app.peers.keys(), limits.CONNECT_SECONDS
         )
+        await self._other_stores.wait_for_checks()
         self._other_stores.require_none()
         self._started = True
         if any(each.is_joining for each in self._all):
@@ -256,7 +257,7 @@ class RunningApp:
         app.peers[peer.name] = peer
         if statuses.get("serves", True):  # 0.4.0 does not say
             self._other_users.check(peer.name)
-        self._other_stores.on_open(peer.name, statuses.get("store"))
+        self._other_stores.on_open(peer.name, statuses.get("store"), statuses.get("store.token"))
         app.protocols[peer.name] = PROTOCOL if "protocol" in statuses else 1
         self._open_features(peer, statuses)
 

@@ -69,7 +69,7 @@ class AppContext:
         self._messages: dict[str, Message[..., Any]] = {}
         self._tasks: set[asyncio.Task[Any]] = set()
         self._responders: dict[tuple[Peer, int], asyncio.Task[None]] = {}
-        self.health = Health(self)
+        self.health = Health(self.message("ping", self._on_ping), self._has_session, self.spawn)
 
     # Messages.
 
@@ -140,6 +140,12 @@ class AppContext:
         peers = self.local, *self.peers.values()
         pinged = [peer for peer in peers if peer.name not in self.silent]
         await self.health.all_answered(pinged, limits.FLUSH_SECONDS)
+
+    def _on_ping(self, peer: Peer) -> None:
+        pass
+
+    def _has_session(self, peer: Peer) -> bool:
+        return not self.closed and (peer is self.local or self.peers.get(peer.name) is peer)
 
     # Tasks and waiting.
 

@@ -194,6 +194,19 @@ that it receives replace its own."""
 CONTENDED_SECONDS: Final = 5.0
 """For this long after another member has changed a stored entry, each call first reads its row."""
 
+CACHED_ROW_SECONDS: Final = 1.0
+"""How long calls rely on an entry in memory without a check for `gossip store delete`; and, while
+members have failed, without a read of its row."""
+
+USED_OBJECTS_MAX: Final = 10_000
+"""How many objects are searched for the stored dicts that one function uses."""
+
+ENCODE_ATTEMPTS: Final = 20
+"""How often a stored entry is encoded in vain while other calls for its key run."""
+
+MIXED_VERSIONS_SECONDS: Final = 3.0
+"""How long after a change of the versions a call waits for an owner that has its function."""
+
 LOAD_ROWS: Final = 200
 """How many stored entries are read, compared or expired between two turns of the event loop."""
 

@@ -11,6 +11,8 @@ from gossip._store.rows import FORMAT, Get, Row, StoreError, Swap
 
 OWN = "store"
 """The space in which each pool has the ID and the clock of its store."""
+DELETED = b"deleted"
+"""The key of a row in that space, whose version tells workers of `gossip store delete`."""
 COPYING = "copying"
 """This space has a row while `gossip store copy` fills the store."""
 

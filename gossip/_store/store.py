@@ -16,7 +16,7 @@ from typing import Any, Protocol
 from gossip._io.tasks import spawn
 from gossip._io.virtual_loop_marker import VirtualTimeLoop
 from gossip._store import limits
-from gossip._store.engine import OWN, Engine
+from gossip._store.engine import DELETED, OWN, Engine
 from gossip._store.location import connect, engine_name, full_space, split_space, without_password
 from gossip._store.queue import Queue
 from gossip._store.rows import Conflict, Damaged, Get, Row, StoreError, Swap, Unreachable
@@ -137,13 +137,22 @@ class Store:
         return self._queue.put(lambda engine: engine.get(gets) if gets else [])
 
     def swap(
-        self, space: str, key: bytes, old: int, value: bytes | None, *, used: int = 0, mark: int = 0
+        self,
+        space: str,
+        key: bytes,
+        old: int,
+        value: bytes | None,
+        *,
+        used: int = 0,
+        mark: int = 0,
+        new: int = 0,
     ) -> asyncio.Future[int]:
         """Replaces a row, or deletes it if `value` is None, and returns its new version. Raises
-        Conflict unless the row has the version `old`, which is 0 for no row."""
+        Conflict unless the row has the version `old`, which is 0 for no row. By a `new_version` of
+        its own, the caller can later recognize a write whose answer was lost."""
         if value is None and not old:
             return self._require_absent(space, key)
-        new = 0 if value is None else self._new_version()
+        new = 0 if value is None else new or self.new_version()
         full = full_space(self._label, space)
         if len(full) + len(key) > limits.ROW_KEY_BYTES_MAX:
             return self._queue.refuse(f"a key of {len(key)} bytes is too long for {space}")
@@ -152,12 +161,12 @@ class Store:
         return self._queue.put(Swap(full, key, old, new, value, used, mark))
 
     def update(
-        self, space: str, key: bytes, old: int, *, used: int = 0, mark: int = 0
+        self, space: str, key: bytes, old: int, *, used: int = 0, mark: int = 0, new: int = 0
     ) -> asyncio.Future[int]:
         """Like `swap`, but keeps the value of the row, which must exist."""
         if not old:
             return self._queue.refuse("there is no row to update")
-        full, new = full_space(self._label, space), self._new_version()
+        full, new = full_space(self._label, space), new or self.new_version()
         return self._queue.put(Swap(full, key, old, new, None, used, mark))
 
     async def scan(self, space: str, *, values: bool = True) -> AsyncIterator[list[Row]]:
@@ -185,7 +194,11 @@ class Store:
                 return bool(await self.swap(space, key, row.version, value))
         return False
 
-    def _new_version(self) -> int:
+    async def last_deletion(self) -> int:
+        """A number that changes when `gossip store delete` has deleted rows; at first 0."""
+        return (await self.get(OWN, DELETED)).version
+
+    def new_version(self) -> int:
         return self._random.getrandbits(62) + 1
 
     def _require_absent(self, space: str, key: bytes) -> asyncio.Future[int]:
@@ -202,7 +215,7 @@ class Store:
     async def is_shared(self, peer_has_token: Callable[[bytes], Awaitable[bool]]) -> bool:
         """Whether a peer can read what this node writes now. No property of a database says that:
         a snapshot keeps them all, and a failover by logical replication keeps none."""
-        token, version = os.urandom(8), self._new_version()
+        token, version = os.urandom(8), self.new_version()
         key = _token_key(token)
         try:
             await self._queue.put(Swap(full_space(self._label, OWN), key, 0, version, b""))
@@ -249,7 +262,7 @@ class Store:
 
     async def keep_loser(self, space: str, key: bytes, value: bytes, why: str) -> None:
         """Saves a value that has lost against another, and reports it."""
-        await self.swap(LOST + space, b"%b %016x" % (key, self._new_version()), 0, value)
+        await self.swap(LOST + space, b"%b %016x" % (key, self.new_version()), 0, value)
         text = f"keeps a value of {key!r} that is not used, because {why}"
         command = self._command("list", LOST + space, "--values")
         self._report(LOST + space, f"{text}; to see it: {command}")

@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager
 import click
 
 from gossip._store.copy import copy, delete_all, pages, spaces_of
-from gossip._store.engine import OWN, SqlEngine
+from gossip._store.engine import DELETED, OWN, SqlEngine
 from gossip._store.location import connect, full_space, split_space, without_password
 from gossip._store.rows import Get, Row, StoreError, Swap
 from gossip._util.text import counted, printable
@@ -132,8 +132,15 @@ def delete(
             [deleted] = engine.swap([Swap(full, data, row.version, 0, None)])
             if not deleted:
                 raise StoreError("a worker has just written the row, so it stays")
+        _tell_workers(engine, full_space(label, OWN))
         engine.sync()
     click.echo(f"deleted {counted(int(deleted), 'row')}")
+
+
+def _tell_workers(engine: SqlEngine, own: str) -> None:
+    """If the swap fails, another command has just done the same."""
+    [row] = engine.get([Get(own, DELETED)])
+    engine.swap([Swap(own, DELETED, row.version, row.version + 1, b"")])
 
 
 @command.command("create")

@@ -2,10 +2,9 @@
 type, and warns about those that cannot follow their calls."""
 
 import asyncio
-import sys
 from dataclasses import dataclass, field
 from functools import partial
-from types import ModuleType, SimpleNamespace
+from types import SimpleNamespace
 from uuid import UUID
 
 import pytest
@@ -17,6 +16,7 @@ from gossip._app.entries.entries import Entries, equal_keys
 from gossip._app.entries.entry_type import entry_type
 from gossip._app.entries.parts import Parts
 from gossip._app.values.codec import Codec, pack
+from tests.app.modules import module
 from tests.app.pool import Pool, on
 
 
@@ -175,12 +175,6 @@ class Site:
     rooms: dict[str, Room] = field(default_factory=dict)
 site = Site()
 """
-
-
-def module(monkeypatch, name, source):
-    monkeypatch.setitem(sys.modules, name, made := ModuleType(name))
-    exec(source, vars(made))
-    return made
 
 
 @pytest.mark.parametrize("future", ["", "from __future__ import annotations"], ids=["now", "later"])

@@ -204,16 +204,17 @@ async def test_no_acknowledged_call_is_lost_and_no_answer_is_stale(world, story)
 
 def write_without_comparing(patch):
     async def swap(self, space, key, old, value, **columns):
-        return await original(self, space, key, (await self.get(space, key)).version, value)
+        version = (await self.get(space, key)).version
+        return await original(self, space, key, version, value, **columns)
 
     original = Store.swap
     patch(Store, "swap", swap)
 
 
 def answer_reads_from_memory(patch):
-    async def write(self, key):
-        if self.has_changed(key):
-            await original(self, key)
+    async def write(self, use):
+        if self.has_changed(use.key):
+            await original(self, use)
 
     original = cache.RowCache._write_or_check
     patch(cache.RowCache, "_write_or_check", write)
@@ -239,7 +240,7 @@ def let_overlapping_calls_go_on_after_a_failure(patch):
             await original(self, use)
         except StoreError:
             self.forget(use.key)
-            use.error = ""
+            use.error, use.failed, use.is_lost, use.loaded = "", 0, False, True
             with suppress(StoreError):
                 self.install(await self.store.get(self.space, use.key))
             raise
@@ -273,7 +274,7 @@ def use_marked_rows_whose_entries_were_deleted(patch):
 
 
 def accept_entries_without_storing_them(patch):
-    async def receive(self, sender, entries):
+    async def receive(self, sender, entries, provisional):
         pass
 
     patch(storeless.Storeless, "receive", receive)

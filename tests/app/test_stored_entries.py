@@ -4,11 +4,10 @@ members without a store, and `expire_after`. test_store_promises.py has the rand
 import asyncio
 import enum
 import uuid
-from collections import Counter, defaultdict
+from collections import defaultdict
 from dataclasses import dataclass
 from functools import partial
 from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -19,81 +18,26 @@ from gossip._app.entries.stored import storeless
 from gossip._app.entries.stored.loader import RowLoader
 from gossip._app.entries.stored.slices import for_each
 from gossip._app.ownership.gunicorn import Siblings
-from gossip._app.values.codec import pack, unpack
+from gossip._app.values.codec import pack
 from gossip._store.location import full_space
 from gossip._store.model import model_at
 from gossip._store.store import Store
+from tests.app.counters import (
+    KEYS,
+    SPACE,
+    URL,
+    count,
+    counter,
+    each_is,
+    entries,
+    problems,
+    program,
+    replace,
+    restart,
+    stored,
+    storeless_counter,
+)
 from tests.app.pool import Pool, on
-
-URL = "postgresql://db/site"
-SPACE = "entries/test/count"
-KEYS = [f"k{number}" for number in range(40)]
-
-
-def counter(app, worker, *, store=URL, names=("count",), defaults=(), **options):
-    worker.settings = {"store": store} if store else {}
-    worker.views = views = Counter(dict(defaults))
-    for name in names:
-
-        async def count(page: str, by: int = 1) -> int:
-            if by:
-                views[page] += by
-            return views[page]
-
-        count.__name__ = name
-        worker.count = app.function(handover=views, handover_type=Counter[str], **options)(count)
-
-
-def program(app, worker, *, values=Any):
-    """Its function runs the code that a test has put into `worker.code`."""
-    worker.settings, worker.entries = {"store": URL}, {}
-
-    @app.function(handover=worker.entries, handover_type=dict[str | int, values])
-    async def count(key: str | int) -> str:
-        return repr(worker.code(worker.entries))
-
-    def run(code, key="k"):
-        worker.code = code
-        return on(worker, count.at_owner(key) if key else count.at(worker.name, ""))
-
-    worker.run = run
-
-
-storeless_counter = partial(counter, store=None)
-
-
-async def count(worker, keys=KEYS, by=1):
-    return [await on(worker, worker.count.at_owner(key, by)) for key in keys]
-
-
-async def restart(pool, declare=None):
-    """Kills all workers, and returns two new ones."""
-    for worker in [*pool.workers.values()]:
-        pool.kill(worker)
-    return await pool.add(2, declare, seeds=[f"w{len(pool.world.hosts)}"])
-
-
-async def replace(pool, declare):
-    old = [*pool.workers.values()]
-    [new] = await pool.add(1, declare)
-    await pool.stop(*old)
-    return new
-
-
-def entries(pool):
-    return sorted(item for worker in pool.workers.values() for item in worker.views.items())
-
-
-def stored(space=SPACE):
-    return sorted(tuple(unpack(unpack(row.value)[0])) for row in model_at(URL).rows(space).values())
-
-
-def problems(pool):
-    return " ".join(p.text for worker in pool.workers.values() for p in worker.node.problems())
-
-
-def each_is(value, keys=KEYS):
-    return sorted((key, value) for key in keys)
 
 
 @gossip.sim.test(seeds=1)
@@ -235,7 +179,9 @@ async def test_a_call_without_a_key_leaves_no_entry_in_a_member_that_does_not_ow
     first, second = await pool.add(2)
     await count(first, KEYS[:20], by=5)
     others = [key for key in KEYS[:20] if key in second.views]
-    for key in others[0], *KEYS[20:]:
+    with pytest.raises(gossip.RequestError, match="discards its change"):
+        await on(first, first.count.at(first.name, others[0]))
+    for key in KEYS[20:]:
         await on(first, first.count.at(first.name, key))
     await asyncio.sleep(1)
     assert entries(pool) == stored() == sorted(each_is(5, KEYS[:20]) + each_is(1, KEYS[20:]))

@@ -14,6 +14,7 @@ from gossip._store.sqlite import SQLite
 from gossip.cli.main import main
 from tests.support.manual import block
 from tests.support.store_suite import Stores, all_rows
+from tests.support.waiting import SECONDS_MAX
 
 
 @pytest.fixture
@@ -66,6 +67,30 @@ def test_delete_touches_only_the_named_rows(folder):
     assert [*map(len, rows(folder))] == [1, 3]
     assert run("delete", "entries/site/é", "--all", "--label", "shop") == "deleted 3 rows\n"
     assert [*map(len, rows(folder))] == [1, 0]
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("first", ["at_all", "at_owner"])
+async def test_a_running_worker_stops_serving_a_deleted_row(tmp_path, monkeypatch, first):
+    monkeypatch.setattr("gossip._app.limits.CACHED_ROW_SECONDS", 0)
+    monkeypatch.setattr("gossip._app.limits.RECHECK_SECONDS", SECONDS_MAX)
+    app, views = gossip.App("site"), {}
+
+    @app.function(handover=views)
+    async def count(user: str) -> int:
+        views[user] = views.get(user, 0) + 1
+        return views[user]
+
+    @app.function()
+    async def users() -> list[str]:
+        return sorted(views)
+
+    async with gossip.Node("w", bind="127.0.0.1:0", store=tmp_path) as node, app.run(node):
+        await asyncio.gather(count.at_owner("alice"), count.at_owner("bob"))
+        run("delete", "entries/site/count", "alice", "--store", tmp_path)
+        if first == "at_all":
+            assert await users.at_all() == {"w": ["bob"]}
+        assert [await count.at_owner(user) for user in ("alice", "bob")] == [1, 2]
 
 
 def test_only_create_and_copy_make_a_store(tmp_path):

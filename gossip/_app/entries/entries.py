@@ -10,8 +10,9 @@ from __future__ import annotations
 
 import reprlib
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from contextlib import suppress
+from itertools import islice
 from typing import Any
 from uuid import UUID
 
@@ -77,6 +78,8 @@ class Entries:
 
     Attributes:
         unread: the entries that cannot be decoded, by key. A UUID is there as its text.
+        provisional: the keys whose entries give way to any entry in use: those with which the dict
+            began, and those that a call has added in a member that does not own them.
         received: how many entries have arrived.
         discarded: how many entries were lost.
     """
@@ -85,6 +88,7 @@ class Entries:
         self._app, self.name, self.codec = app, name, codec
         self.values = values
         self.unread: dict[Any, Unread] = {}
+        self.provisional: set[Any] = set()
         self.received = self.discarded = 0
         self._unread_bytes = 0
         self._unread_problem = ""
@@ -107,6 +111,7 @@ class Entries:
     def delete(self, key: bytes) -> None:
         for each in equal_keys(key):
             self.values.pop(each, None)
+            self.provisional.discard(each)
 
     def key_bytes(self, key: object) -> bytes | None:
         """Like `key_bytes`, but warns and returns None if no call can have this key."""
@@ -125,6 +130,7 @@ class Entries:
             self._drop_replaced(key)
         value, data = self.values.pop(key, _MISSING), None
         self._length = len(self.values)
+        self.provisional.discard(key)
         if value is not _MISSING:
             data = self._encode(key, value, most)
         elif key in self.unread:
@@ -138,13 +144,18 @@ class Entries:
             return None
         return value, data
 
-    def put_back(self, key: object, value: object) -> None:
-        """Undoes `take`, unless the key has a new entry."""
+    def put_back(self, key: object, value: object, is_provisional: bool = False) -> None:
+        """Undoes `take`, unless the key has a new entry in use."""
         if type(value) is not Unread:
-            self.values.setdefault(key, value)
+            if key not in self.values or (key in self.provisional and not is_provisional):
+                self._put(key, value, is_provisional)
             self._length = len(self.values)
         elif key not in self.unread:
             self._put_unread(key, value)
+
+    def _put(self, key: object, value: object, is_provisional: bool) -> None:
+        self.values[key] = value
+        (self.provisional.add if is_provisional else self.provisional.discard)(key)
 
     def _encode(self, key: object, value: object, most: int) -> bytes | None:
         try:
@@ -180,20 +191,34 @@ class Entries:
             return first_scalar(data), Unread(data)
         return entry
 
-    def add(self, sender: str, entries: Iterable[tuple[Any, object]], *, replace: bool) -> None:
-        """Stores what `read` has returned. If a key has an entry already, that one stays, unless
-        `replace` is true."""
+    def add(
+        self,
+        sender: str,
+        entries: Iterable[tuple[Any, object]],
+        *,
+        replace: bool,
+        provisional: Container[object] = (),
+    ) -> None:
+        """Stores what `read` has returned. If a key has an entry in use already, that one stays,
+        unless `replace` is true. The entries of `provisional` only fill keys that have none."""
         values, kept = self.values, 0
         for key, value in entries:
-            if replace and key in values and type(value) is not Unread:
+            if key in provisional and (type(value) is Unread or self._has_entry(key)):
+                continue
+            if key in self.provisional and type(value) is not Unread:
+                values.pop(key, None)
+            elif replace and key in values and type(value) is not Unread:
                 self.discarded += 1
                 text = f"was paused, and replaces its entry {key!r} of {self.name} with that of"
                 self.report("stale", f"{text} {sender}")
             elif key in values or (type(value) is Unread and self._has_entry(key)):
-                self.discard(sender, f"it has its own entry {key!r}, as after a partition")
+                why = "as after a partition"
+                if key in self.provisional:
+                    why = f"and cannot read the other: {self._unread_problem}"
+                self.discard(sender, f"it has its own entry {key!r}, {why}")
                 continue
             if type(value) is not Unread:
-                values[key] = value
+                self._put(key, value, key in provisional)
             elif self._unread_bytes + _cost(value) <= limits.UNREAD_BYTES_MAX:
                 self._put_unread(key, value)
                 kept += 1
@@ -255,16 +280,38 @@ class Entries:
         if self.unread:
             for each in equal_keys(key):
                 self._drop_replaced(each)
-        length, self._length = self._length, len(self.values)
-        if self._length > length:
-            with suppress(RuntimeError, StopIteration):  # a thread has just changed the dict
-                added = next(reversed(self.values))
-                data = self.key_bytes(added)
-                if data not in (None, key) and is_stray(data):
-                    self._report_other_key(added, f", but the call had {argument!r}")
+        if len(self.values) != self._length:
+            self.check_added_keys(is_stray, key, argument)
         self._calls += 1
         if self._calls > self._next_check:
             self._try_to_encode(argument)
+
+    def check_added_keys(
+        self, is_stray: Callable[[bytes], object], key: bytes | None = None, argument: object = None
+    ) -> None:
+        """See `after_call`. A call without a key passes only `is_stray`."""
+        length, self._length = self._length, len(self.values)
+        count, added = min(max(0, self._length - length), limits.BATCH_ENTRIES), []
+        with suppress(RuntimeError):  # a thread has just changed the dict
+            added = [*islice(reversed(self.values), count)]
+        for each in added:
+            if (data := self.key_bytes(each)) in (None, key) or not is_stray(data):
+                continue
+            self.provisional.add(each)
+            if key is not None:
+                self._report_other_key(each, f", but the call had {argument!r}")
+            elif not self.is_blank(data):
+                self._report_other_key(each, ", which another member owns, from a call by `at`")
+
+    def is_blank(self, key: bytes) -> bool:
+        """Whether the entry is what a read may have made: by a defaultdict, or `setdefault`."""
+        values, encode = self.values, self.codec.encode
+        try:
+            [alias] = (own_key(values, each) for each in equal_keys(key) if each in values)
+            make = getattr(values, "default_factory", None) or type(values[alias])
+            return encode((alias, make())) == encode((alias, values[alias]))
+        except Exception:  # the constructor of a user's class can raise anything
+            return False
 
     def _try_to_encode(self, key: object) -> None:
         """The checks become rarer, and large entries make them rarer still, so that they take
@@ -278,14 +325,19 @@ class Entries:
         self.report(
             "key",
             f"has an entry of {self.name} under {reprlib.repr(key)}{reason}. Only an entry under "
-            "the first argument of a call follows that call to a new owner, or into a store",
+            "the first argument of an at_owner call follows it to a new owner, or into a store",
         )
 
-    def report(self, kind: str, text: str) -> None:
-        """Logs a problem of this dict, more and more rarely, and adds it to `problems()`."""
+    def warn(self, kind: str, text: str) -> int:
+        """Logs a problem of this dict, more and more rarely. Returns how often it has occurred."""
         self._reports[kind] += 1
         if (count := self._reports[kind]).bit_count() == 1:  # the 1st, 2nd, 4th, 8th and so on
             self._app.warn(text if count == 1 else f"{text} ({count} times so far)")
+        return count
+
+    def report(self, kind: str, text: str) -> None:
+        """Like `warn`, and adds the text to `problems()`."""
+        count = self.warn(kind, text)
         if count.bit_count() == 1 or count % 64 == 0 or kind == "unread":
             self._app.note_problem("handover", f"{self.name}/{kind}", text)
 

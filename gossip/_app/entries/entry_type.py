@@ -93,11 +93,11 @@ def _annotations(
     for cell in getattr(code, "__closure__", None) or ():
         with suppress(ValueError):  # the variable has no value yet
             near.append(cell.cell_contents)
-    imported = [_attributes(each) for each in near if issubclass(type(each), ModuleType)]
+    imported = [attributes_of(each) for each in near if issubclass(type(each), ModuleType)]
     modules = [
         getattr(code, "__globals__", {}),
         *imported,
-        *map(_attributes, [*sys.modules.values()]),
+        *map(attributes_of, [*sys.modules.values()]),
     ]
     for namespace in modules:
         if not (namespace.get("__annotations__") or namespace.get("__annotate__")):
@@ -106,15 +106,15 @@ def _annotations(
             if name in (annotations := own_annotations(namespace)):
                 yield name, annotations[name], namespace
     for holder in [*near, *(each for namespace in imported for each in [*namespace.values()])]:
-        for name in _names_of(entries, _attributes(holder)):
+        for name in _names_of(entries, attributes_of(holder)):
             owner: Any = holder if issubclass(type(holder), type) else type(holder)
             for kind in owner.__mro__:
                 if name in (annotations := own_annotations(kind)):
-                    namespace = _attributes(sys.modules.get(kind.__module__)) or modules[0]
+                    namespace = attributes_of(sys.modules.get(kind.__module__)) or modules[0]
                     yield f"{kind.__name__}.{name}", annotations[name], namespace
 
 
-def _attributes(holder: object) -> dict[str, Any]:
+def attributes_of(holder: object) -> dict[str, Any]:
     """Like `vars`, but runs no code of a lazy module or a proxy."""
     if issubclass(type(holder), type):
         return vars(holder).copy()

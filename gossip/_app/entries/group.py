@@ -11,6 +11,7 @@ from gossip._app.entries.entries import Entries
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.metrics import Metrics
 from gossip._app.ownership.feature import Ownership
+from gossip._app.ownership.view import Servers
 
 G = TypeVar("G", bound="Group")
 
@@ -54,18 +55,36 @@ class Group(ABC):
     def may_run(self, key: bytes) -> bool:
         return self.ownership.owns(self.name, key)
 
+    def stand_in(self, name: str, key: bytes) -> str | None:
+        """If the owner of a key lacks the function `name`, as while a deploy renames that: the
+        first of the active members that have it."""
+        roles, owner = self.ownership.view.roles, self.owner(key)
+        if owner is None or roles[owner].serves(name):
+            return None
+        return Servers(member for member, role in roles.items() if role.serves(name)).owner(key)
+
+    @abstractmethod
+    def may_stand_in(self, name: str, key: bytes) -> bool:
+        """Whether this member is the `stand_in`, and can run a call without owning its key."""
+
     def begin_call(self, key: bytes) -> None:
         self.running[key] = self.running.get(key, 0) + 1
         self.ownership.hold(self.name, key)
 
     @abstractmethod
     def run(
-        self, key: bytes | None, nested: bool, start_by: float, call: Callable[[], Awaitable[bytes]]
+        self,
+        key: bytes | None,
+        argument: object,
+        nested: bool,
+        start_by: float,
+        call: Callable[[], Awaitable[bytes]],
     ) -> Awaitable[bytes]:
         """Awaits `call` when the dict has the entry of `key`, or all entries of this member.
         Returns the response once what the call has read and changed is kept.
 
         Args:
+            argument: the first of the call.
             nested: whether a caller of this call holds the key.
             start_by: the monotonic time after which `call` must not begin.
 
@@ -113,11 +132,20 @@ class Group(ABC):
     async def release_key(self, key: bytes, *, has_run: bool = False) -> None:
         """The same for one key. `has_run` says that a call has held it here until now."""
 
+    def idle_seconds(self, keys: Iterable[object]) -> tuple[float, ...]:
+        """The argument `idle` for the receiver of these entries."""
+        return ()
+
     @abstractmethod
     def receive(
-        self, sender: str, pairs: list[bytes], idle: tuple[float, ...]
+        self, sender: str, pairs: list[bytes], idle: tuple[float, ...], provisional: tuple[int, ...]
     ) -> bool | Awaitable[bool]:
-        """Takes a batch of encoded entries. Returns whether the sender may delete them."""
+        """Takes a batch of encoded entries. Returns whether the sender may delete them.
+
+        Args:
+            idle: for how many seconds no call has used each entry, if the sender knows that.
+            provisional: the positions of those that give way to any other entry.
+        """
 
     @abstractmethod
     def needs_successor(self) -> bool:

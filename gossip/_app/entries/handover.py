@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from typing import TYPE_CHECKING
 
 from gossip._app.context import AppContext
 from gossip._app.entries import roles
@@ -12,9 +13,13 @@ from gossip._app.entries.memory import MemoryGroup
 from gossip._app.entries.mover import Mover
 from gossip._app.entries.parts import Parts
 from gossip._app.entries.pauses import Pauses
+from gossip._app.entries.usage import used_by
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
+
+if TYPE_CHECKING:
+    from gossip._app.entries.stored.group import StoredGroup
 
 
 class Handover:
@@ -24,6 +29,7 @@ class Handover:
         groups: by the name of each function.
         ownership: the owners of the keys of all functions.
         parts: sends the batches.
+        versions_since: the loop's time at which the versions of the program last changed.
     """
 
     def __init__(self, app: AppContext, declared: Iterable[FunctionSpec]) -> None:
@@ -34,6 +40,7 @@ class Handover:
         self._app = app
         self.groups: dict[str, Group] = {}
         self._all: list[Group] = []
+        self._stored: list[StoredGroup] = []
         on_batch = self._on_batch if app.store is None else self._on_batch_for_store
         self.parts: Parts[..., bool] = Parts(app, app.message("function.entries", on_batch))
         self.ownership = Ownership(
@@ -45,13 +52,15 @@ class Handover:
             on_change=self._on_change,
             has_state=lambda name, expected: expected and self.groups[name].needs_successor(),
         )
+        self._versions, self.versions_since = self.ownership.view.versions, app.loop.time()
         self._mover = Mover(app, self.ownership, self.parts)
         self._pauses = Pauses(app, self.ownership)
         with_dicts = [specs for specs in sharing.values() if specs[0].handover is not None]
         if app.store is not None:
             from gossip._app.entries.stored.groups import StoredGroups
 
-            for group in StoredGroups(app, app.store, with_dicts, self.ownership, self.parts).all:
+            self._stored = StoredGroups(app, app.store, with_dicts, self.ownership, self.parts).all
+            for group in self._stored:
                 self._add(group)
         elif app.serve and with_dicts:
             app.spawn(self._pauses.watch())
@@ -71,11 +80,19 @@ class Handover:
         self._all.append(group)
         self.groups |= dict.fromkeys(group.names, group)
 
+    def undeclared_dicts(self, spec: FunctionSpec) -> list[StoredGroup]:
+        """The groups of the stored dicts that a function uses, apart from its `handover` dict."""
+        others = [each for each in self._stored if spec.name not in each.names]
+        used = used_by(spec.code) if others else {}
+        return [each for each in others if id(each.entries.values) in used]
+
     def close(self) -> None:
         for group in self._all:
             group.close()
 
     def _on_change(self) -> None:
+        if self._versions != (versions := self.ownership.view.versions):
+            self._versions, self.versions_since = versions, self._app.loop.time()
         for group in self._all:
             group.on_change()
 
@@ -83,13 +100,25 @@ class Handover:
         await asyncio.gather(*(g.release() for g in self._all if g.has_dict or g.entries))
 
     def _on_batch(
-        self, peer: Peer, names: list[str], pairs: list[bytes], idle: tuple[float, ...] = ()
+        self,
+        peer: Peer,
+        names: list[str],
+        pairs: list[bytes],
+        idle: tuple[float, ...] = (),
+        provisional: tuple[int, ...] = (),
     ) -> bool:
         """A plain handler, so that the entries are there before the sender's next message."""
         group = group_with(names, self._all)
-        return group is not None and group.receive(peer.name, pairs, idle) is True
+        return group is not None and group.receive(peer.name, pairs, idle, provisional) is True
 
-    async def _on_batch_for_store(self, peer: Peer, names: list[str], pairs: list[bytes]) -> bool:
+    async def _on_batch_for_store(
+        self,
+        peer: Peer,
+        names: list[str],
+        pairs: list[bytes],
+        idle: tuple[float, ...] = (),
+        provisional: tuple[int, ...] = (),
+    ) -> bool:
         group = group_with(names, self._all)
-        accepted = group is not None and group.receive(peer.name, pairs, ())
+        accepted = group is not None and group.receive(peer.name, pairs, idle, provisional)
         return accepted if isinstance(accepted, bool) else await accepted

@@ -6,9 +6,10 @@ that member has released its key.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 
 from gossip._app.context import AppContext
+from gossip._app.entries.entries import equal_keys
 from gossip._app.entries.expiry import Expiry
 from gossip._app.entries.group import Group
 from gossip._app.entries.mover import Mover
@@ -16,7 +17,7 @@ from gossip._app.entries.pauses import Pauses
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.metrics import Metrics
 from gossip._app.ownership.feature import Ownership
-from gossip._app.ownership.view import key_bytes
+from gossip._app.ownership.view import View, key_bytes
 from gossip.errors import ArgumentError
 
 
@@ -37,6 +38,8 @@ class MemoryGroup(Group):
     ) -> None:
         super().__init__(app, specs, ownership)
         self._mover, self._pauses = mover, pauses
+        self.entries.provisional = {*self.entries.values}
+        self._checked: View | None = None
         self.expiry = None
         if self.expire_after and app.serve:
             self.expiry = Expiry(app, self.entries, self.expire_after, self.running)
@@ -46,10 +49,28 @@ class MemoryGroup(Group):
         member that had the key meanwhile."""
         return self.ownership.owns(self.name, key) and not self._mover.is_sending(self, key)
 
+    def may_stand_in(self, name: str, key: bytes) -> bool:
+        return False  # only the owner has the entry
+
+    def begin_call(self, key: bytes) -> None:
+        if self.entries.provisional:
+            self.entries.provisional.difference_update(equal_keys(key))
+        Group.begin_call(self, key)
+
     def run(
-        self, key: bytes | None, nested: bool, start_by: float, call: Callable[[], Awaitable[bytes]]
+        self,
+        key: bytes | None,
+        argument: object,
+        nested: bool,
+        start_by: float,
+        call: Callable[[], Awaitable[bytes]],
     ) -> Awaitable[bytes]:
-        return call()
+        return self._run_without_key(call) if key is None and self.has_dict else call()
+
+    async def _run_without_key(self, call: Callable[[], Awaitable[bytes]]) -> bytes:
+        response = await call()
+        self.entries.check_added_keys(self._is_stray)
+        return response
 
     def end_call(self, key: bytes, argument: object) -> None:
         if self.expiry is not None:
@@ -63,7 +84,21 @@ class MemoryGroup(Group):
         return bool(self.entries)
 
     def on_change(self) -> None:
-        pass
+        """Once no other entry can arrive for them, the initial entries of this member are in use:
+        any code may change them."""
+        entries, view = self.entries, self.ownership.view
+        if entries.provisional and view is not self._checked and self._has_all_entries():
+            self._checked = view
+            entries.provisional = {*filter(self._is_foreign, entries.provisional)}
+
+    def _is_foreign(self, key: object) -> bool:
+        try:
+            return not self.is_mine(key_bytes(key))
+        except ArgumentError:  # its entry never moves
+            return False
+
+    def _has_all_entries(self) -> bool:
+        return self.ownership.phase == "active" and not self.ownership.waits
 
     async def release(self) -> None:
         await self._mover.move_all(self)
@@ -71,20 +106,30 @@ class MemoryGroup(Group):
     async def release_key(self, key: bytes, *, has_run: bool = False) -> None:
         await self._mover.move_key(self, key)
 
-    def receive(self, sender: str, pairs: list[bytes], idle: tuple[float, ...]) -> bool:
+    def idle_seconds(self, keys: Iterable[object]) -> tuple[float, ...]:
+        return () if self.expiry is None else self.expiry.idle_seconds(keys)
+
+    def receive(
+        self, sender: str, pairs: list[bytes], idle: tuple[float, ...], provisional: tuple[int, ...]
+    ) -> bool:
         owner_of, entries = self.ownership.latest_view().servers(self.name).owner, []
         read, own = self.entries.read, self.app.local.name
-        for data in pairs:
+        positions, yielding = {*provisional}, set()
+        for position, data in enumerate(pairs):
             try:
                 entry = read(data)
                 if owner_of(key_bytes(entry[0])) != own:
                     return False
                 entries.append(entry)
+                if position in positions:
+                    yielding.add(entry[0])
             except ArgumentError as error:
                 self.entries.discard(sender, str(error))
         if self.expiry is not None:
             self.expiry.arrive([key for key, _ in entries], idle)
-        self.entries.add(sender, entries, replace=self._pauses.is_stale())
+        self.entries.add(sender, entries, replace=self._pauses.is_stale(), provisional=yielding)
+        if self._has_all_entries():
+            self.entries.provisional -= yielding
         return True
 
     def needs_successor(self) -> bool:

@@ -13,26 +13,24 @@ import asyncio
 import time
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.entries.entries import equal_keys
+from gossip._app.entries.group import Group
 from gossip._app.entries.parts import Parts
 from gossip._app.entries.receivers import Receivers
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
 from gossip.errors import RequestError, TimeoutExpired
 
-if TYPE_CHECKING:
-    from gossip._app.entries.memory import MemoryGroup
-
 
 @dataclass(eq=False)
 class _Batch:
     """Entries that were sent, and are not confirmed yet."""
 
-    group: MemoryGroup
+    group: Group
     entries: dict[Any, Any]
     sent: float
     task: asyncio.Task[None]
@@ -43,8 +41,8 @@ class Mover:
 
     def __init__(self, app: AppContext, ownership: Ownership, parts: Parts[..., bool]) -> None:
         self._app, self._ownership, self._parts = app, ownership, parts
-        self._unsorted: dict[MemoryGroup, list[Any]] = {}  # keys that may have to move
-        self._queues: dict[tuple[MemoryGroup, str], list[Any]] = {}  # by the name of the owner
+        self._unsorted: dict[Group, list[Any]] = {}  # keys that may have to move
+        self._queues: dict[tuple[Group, str], list[Any]] = {}  # by the name of the owner
         self._sorted_for = ownership.view.active
         self._batches: dict[Peer, list[_Batch]] = {}  # oldest first
         self._task: asyncio.Task[None] | None = None
@@ -52,20 +50,20 @@ class Mover:
         self._receivers = Receivers(app, ownership.peers, self._progress.set)
         self._call_waits = False  # for the end of a batch
 
-    def is_sending(self, group: MemoryGroup, key: bytes) -> bool:
+    def is_sending(self, group: Group, key: bytes) -> bool:
         """Whether the entry of this key is on its way. If so, `app.notify` follows at the end."""
         if self._batches and self._batch_with(group, key):
             self._call_waits = True
             return True
         return False
 
-    def unconfirmed(self, group: MemoryGroup) -> int:
+    def unconfirmed(self, group: Group) -> int:
         batches = (batch for each in self._batches.values() for batch in each)
         return sum(len(batch.entries) for batch in batches if batch.group is group)
 
     # One key.
 
-    async def move_key(self, group: MemoryGroup, key: bytes) -> None:
+    async def move_key(self, group: Group, key: bytes) -> None:
         """Returns when the entry of this key is at its owner, if it has to move."""
         while True:
             if (batch := self._batch_with(group, key)) is not None:
@@ -79,7 +77,7 @@ class Mover:
             else:
                 self._send(group, peer, keys)
 
-    def _batch_with(self, group: MemoryGroup, key: bytes) -> _Batch | None:
+    def _batch_with(self, group: Group, key: bytes) -> _Batch | None:
         keys = equal_keys(key)
         for batches in self._batches.values():
             for batch in batches:
@@ -89,7 +87,7 @@ class Mover:
 
     # All keys.
 
-    async def move_all(self, group: MemoryGroup) -> None:
+    async def move_all(self, group: Group) -> None:
         """Returns when all entries are at their owners, except for those of running calls."""
         self._unsorted.pop(group, None)
         self._queues = {at: keys for at, keys in self._queues.items() if at[0] is not group}
@@ -99,7 +97,7 @@ class Mover:
             tasks = [batch.task for batches in self._batches.values() for batch in batches]
             await asyncio.wait([self._task] if self._task else tasks)
 
-    def _move_soon(self, group: MemoryGroup, keys: list[Any]) -> None:
+    def _move_soon(self, group: Group, keys: list[Any]) -> None:
         self._unsorted.setdefault(group, []).extend(keys)
         self._progress.set()
         self._task = self._task or self._app.spawn(self._work())
@@ -155,7 +153,7 @@ class Mover:
             del self._unsorted[group]
         return True
 
-    def _sort(self, group: MemoryGroup, keys: list[Any]) -> None:
+    def _sort(self, group: Group, keys: list[Any]) -> None:
         owner_of = self._ownership.view.servers(group.name).owner
         by_owner: dict[str | None, list[Any]] = {}
         for key, data in zip(keys, map(group.entries.key_bytes, keys), strict=True):
@@ -177,31 +175,40 @@ class Mover:
 
     # Batches.
 
-    def _send(self, group: MemoryGroup, peer: Peer, keys: list[Any]) -> None:
+    def _send(self, group: Group, peer: Peer, keys: list[Any]) -> None:
         """Sends the entries of the last keys, and removes those keys from the list."""
         take, most = group.entries.take, self._parts.entry_bytes_max(peer)
-        entries, encoded, size = {}, [], 0
+        entries, encoded, size, provisional = {}, [], 0, set()
         ends = time.perf_counter() + limits.SLICE_SECONDS
         for _ in range(min(len(keys), limits.BATCH_ENTRIES)):
-            if (taken := take(key := keys.pop(), most)) is not None:
+            if (key := keys.pop()) in group.entries.provisional:
+                provisional.add(key)
+            if (taken := take(key, most)) is not None:
                 entries[key], data = taken
                 encoded.append(data)
                 if (size := size + len(data)) > limits.BATCH_BYTES or time.perf_counter() > ends:
                     break
         if entries:
-            task = self._app.spawn(self._transfer(group, peer, entries, encoded))
+            task = self._app.spawn(self._transfer(group, peer, entries, encoded, provisional))
             batch = _Batch(group, entries, self._app.loop.time(), task)
             self._batches.setdefault(peer, []).append(batch)
 
     async def _transfer(
-        self, group: MemoryGroup, peer: Peer, entries: dict[Any, Any], encoded: list[bytes]
+        self,
+        group: Group,
+        peer: Peer,
+        entries: dict[Any, Any],
+        encoded: list[bytes],
+        provisional: set[Any],
     ) -> None:
         accepted = False
         try:
             with suppress(RequestError, TimeoutExpired):
                 seconds = limits.BATCH_SECONDS
-                idle = () if group.expiry is None else group.expiry.idle_seconds(entries)
-                accepted = await self._parts.request(peer, seconds, group.names, encoded, idle)
+                idle = group.idle_seconds(entries)
+                positions = tuple(n for n, key in enumerate(entries) if key in provisional)
+                request = group.names, encoded, idle, positions
+                accepted = await self._parts.request(peer, seconds, *request)
         finally:
             others = [batch for batch in self._batches.pop(peer) if batch.entries is not entries]
             if others:
@@ -210,7 +217,7 @@ class Mover:
                 group.sent += len(entries)
             else:
                 for key, value in entries.items():
-                    group.entries.put_back(key, value)
+                    group.entries.put_back(key, value, key in provisional)
         self._receivers.record(peer, accepted)
         self._progress.set()
         if not accepted:

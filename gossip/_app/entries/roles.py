@@ -38,3 +38,10 @@ def store_ids(view: View, names: list[str]) -> dict[str, str]:
         for group in role.groups
         if any(name in group for name in names)
     }
+
+
+def have_other_functions(view: View, names: list[str]) -> bool:
+    """Whether the active members that keep this dict in a store differ in its functions."""
+    versions = {role.groups for role in view.roles.values() if role.phase == "active"}
+    groups = {frozenset(group) for groups in versions for group in groups if _STORED in group[-1]}
+    return sum(not group.isdisjoint(names) for group in groups) > 1

@@ -110,6 +110,7 @@ class ThreadLimit:
         """With how many threads each waiting load would end in time."""
         began = [*self._running.values()] or [now]
         age = now - began[len(began) // 2]  # the median, so that a few that hang do not count
+        age = max(age, now - self._progress_at)
         if self._duration is None and age >= self._timeout / 4:
             return bound + len(self._waiting)  # they may need all the time that is left
         duration, needed = max(age, self._duration or 0.0, 1e-6), 0

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import asyncio
+from functools import cached_property
 from math import inf
 from time import monotonic
+from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.entries.group import Group
+from gossip._app.entries.handover import Handover
 from gossip._app.functions.call_queue import CallQueue
 from gossip._app.functions.responses import MOVED, REFUSED, not_now
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
 from gossip._app.metrics import Histogram
-from gossip._app.ownership.feature import Ownership
+
+if TYPE_CHECKING:
+    from gossip._app.entries.stored.group import StoredGroup
 
 
 class Served:
@@ -26,20 +31,29 @@ class Served:
         refused: how many calls did not run for lack of room or time.
     """
 
-    def __init__(self, spec: FunctionSpec, group: Group) -> None:
-        self.spec, self.group = spec, group
+    def __init__(self, spec: FunctionSpec, handover: Handover) -> None:
+        self.spec, self._handover = spec, handover
+        self.group: Group = handover.groups[spec.name]
         self.queue = CallQueue(spec.concurrency, spec.timeout)
         self.run_seconds = Histogram()
         self.running = self.exceptions = self.waiting = self.waiting_bytes = self.refused = 0
         self.overloaded_at = -inf
+
+    @cached_property
+    def undeclared_dicts(self) -> list[StoredGroup]:
+        """Found at the first call, because the function may use names that are defined later."""
+        return self._handover.undeclared_dicts(self.spec)
+
+    def may_run(self, key: bytes) -> bool:
+        return self.group.may_run(key) or self.group.may_stand_in(self.spec.name, key)
 
 
 class Admission:
     """A call begins when this member owns its key, its function is below its `concurrency`, and
     its caller has read the earlier responses. Each function has its own limits on waiting calls."""
 
-    def __init__(self, app: AppContext, ownership: Ownership) -> None:
-        self._app, self._ownership = app, ownership
+    def __init__(self, app: AppContext, handover: Handover) -> None:
+        self._app, self._handover, self._ownership = app, handover, handover.ownership
         self._draining: WeakKeyDictionary[Peer, asyncio.Lock] = WeakKeyDictionary()
 
     def admit_now(self, served: Served, peer: Peer, key: bytes | None, now: float) -> bool:
@@ -83,23 +97,23 @@ class Admission:
     async def _wait(
         self, served: Served, peer: Peer, key: bytes | None, start_by: float, deadline: float
     ) -> bytes | None:
-        ownership, name, group = self._ownership, served.spec.name, served.group
+        ownership, name = self._ownership, served.spec.name
         waits_for, began = "", self._app.loop.time()
         try:
             async with asyncio.timeout(start_by - monotonic()):
                 while monotonic() < start_by:
-                    while key is not None and not group.may_run(key):
+                    while key is not None and not served.may_run(key):
                         waits_for = "key"
                         if ownership.view.servers(name).owner(key) != self._app.local.name:
                             ownership.send_list(peer.name)  # the caller may not know the owner
-                            return MOVED + b"does not own the key"
+                            return self._not_the_owner(served, key)
                         await self._app.changed.wait()
                     if peer.congested:
                         waits_for = "caller"
                         await self._drain(peer)
                     waits_for = "place"
                     await served.queue.enter(deadline)
-                    ready = key is None or group.may_run(key)
+                    ready = key is None or served.may_run(key)
                     if ready and not peer.congested and monotonic() < start_by:
                         return None
                     served.queue.leave()
@@ -115,6 +129,18 @@ class Admission:
         if self._app.loop.time() >= (began + deadline) / 2:
             self.note_overload(served, refused=True)
         return not_now(b"waited too long for other calls, because of `concurrency`")
+
+    def _not_the_owner(self, served: Served, key: bytes) -> bytes:
+        group, app = served.group, self._app
+        if app.store is not None or group.stand_in(served.spec.name, key) != app.local.name:
+            return MOVED + b"does not own the key"
+        reason = (
+            f"does not own the key, and its owner {group.owner(key)} lacks this function. Without "
+            "a store, rename a function in two deploys: add the new name, and then remove the old"
+        )
+        # A quick deploy may be about to stop that owner.
+        is_recent = app.loop.time() < self._handover.versions_since + limits.MIXED_VERSIONS_SECONDS
+        return (MOVED if is_recent else REFUSED) + reason.encode(errors="replace")
 
     async def _drain(self, peer: Peer) -> None:
         """One call at a time, or each write would wake all of them."""

@@ -71,10 +71,9 @@ class Executor:
     def __init__(self, app: AppContext, declared: Mapping[str, FunctionSpec]) -> None:
         self._app = app
         self.handover = Handover(app, declared.values())
-        groups = self.handover.groups
-        self.served = {name: Served(spec, groups[name]) for name, spec in declared.items()}
+        self.served = {name: Served(spec, self.handover) for name, spec in declared.items()}
         self._ownership = self.handover.ownership
-        self._admission = Admission(app, self._ownership)
+        self._admission = Admission(app, self.handover)
         self.calls = 0
         self._ids = itertools.count()
         self._holds: dict[bytes, tuple[Group, bytes]] = {}  # by the ID of the running call
@@ -82,7 +81,7 @@ class Executor:
 
     def add(self, spec: FunctionSpec) -> None:
         self.handover.add(spec)
-        self.served[spec.name] = Served(spec, self.handover.groups[spec.name])
+        self.served[spec.name] = Served(spec, self.handover)
 
     def close(self) -> None:
         self._threads.close()
@@ -134,7 +133,7 @@ class Executor:
         try:
             call: _Arguments | None
             args, kwargs = call = signature.decode(data)
-            argument = signature.first_argument(args, kwargs) if by_key else None
+            argument = signature.first_argument(args, kwargs) if by_key or args or kwargs else None
             key = key_bytes(argument) if by_key else None
             callers = CHAIN.decode(chain) if chain else ()
         except ArgumentError as error:
@@ -169,8 +168,10 @@ class Executor:
                 tracing.restore(trace)
             try:
                 call = call or signature.decode(data)
+                for other in served.undeclared_dicts:
+                    await other.load_all(start_by, at_once=key is None)
                 run = partial(self._run, served, *call, deadline)
-                return await group.run(key, nested, start_by, run)
+                return await group.run(key, argument, nested, start_by, run)
             except UnavailableError as error:
                 reason = str(error).encode(errors="replace")
                 return REFUSED + reason if monotonic() < start_by else not_now(reason)

@@ -141,9 +141,7 @@ class Calls(Feature[FunctionSpec]):
         members = sorted(
             member
             for member, role in view.roles.items()
-            if role.phase == "active"
-            and any(spec.name in group for group in role.groups)
-            and (member not in known or known[member].met)
+            if role.serves(spec.name) and (member not in known or known[member].met)
         )
         return dict(zip(members, await asyncio.gather(*map(call, members)), strict=True))
 
@@ -172,6 +170,8 @@ class Calls(Feature[FunctionSpec]):
                 changed, target = app.changed, member or holder
                 if target is None and key is not None:
                     target = self._ownership.view.servers(name).owner(key)
+                    if pause > limits.RETRY_FIRST_SECONDS:  # a first attempt saves this check
+                        target = self._executor.served[name].group.stand_in(name, key) or target
                 peer = app.local if target == app.local.name else self.peers.get(target or "")
                 busy = False
                 if peer is None:

@@ -252,6 +252,11 @@ class Members:
     def _is_outdated(self, member: Member) -> bool:
         return member.generation != self._app.generation(member.name) or self._is_gone(member)
 
+    def has_failed_members(self) -> bool:
+        """Whether gossip lists a former member as failed. It may still run, behind a partition."""
+        members = map(self._app.node.member, reversed(self._failed))
+        return any(each is not None and each.status == "failed" for each in members)
+
     def strangers(self) -> list[str]:
         """The members of which only gossip knows. Each may own any key."""
         app = self._app

@@ -36,6 +36,9 @@ class Role(NamedTuple):
     phase: Phase
     groups: Groups
 
+    def serves(self, name: str) -> bool:
+        return self.phase == "active" and any(name in group for group in self.groups)
+
 
 def key_bytes(key: object) -> bytes:
     """Returns the bytes by which a key is hashed. Raises ArgumentError unless the key is a short

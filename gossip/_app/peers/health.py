@@ -6,17 +6,14 @@ Gossip cannot tell, because the core answers gossip's pings without the GIL or t
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from math import inf
-from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
 from gossip._app import limits
-from gossip._app.messages import Peer
+from gossip._app.messages import Message, Peer
 from gossip.errors import RequestError, TimeoutExpired
-
-if TYPE_CHECKING:
-    from gossip._app.context import AppContext
 
 
 @dataclass(slots=True)
@@ -29,11 +26,21 @@ class _Record:
 
 
 class Health:
-    """Sends all pings of an app. Each feature decides by itself how long is too long."""
+    """Sends all pings of an app. Each feature decides by itself how long is too long.
 
-    def __init__(self, app: AppContext) -> None:
-        self._app, self._now = app, app.loop.time
-        self._ping = app.message("ping", self._on_ping)
+    Args:
+        has_session: whether the session with a peer is still open.
+        spawn: starts a task that ends with the app.
+    """
+
+    def __init__(
+        self,
+        ping: Message[[], None],
+        has_session: Callable[[Peer], bool],
+        spawn: Callable[[Coroutine[None, None, None]], asyncio.Task[None]],
+    ) -> None:
+        self._ping, self._has_session, self._spawn = ping, has_session, spawn
+        self._now = asyncio.get_running_loop().time
         self._records: WeakKeyDictionary[Peer, _Record] = WeakKeyDictionary()
 
     async def answered(self, peer: Peer, within: float = inf) -> bool:
@@ -70,7 +77,7 @@ class Health:
 
         record = self._record(peer)
         if record.check is None:
-            record.check, record.checked_at = self._app.spawn(ping()), self._now()
+            record.check, record.checked_at = self._spawn(ping()), self._now()
         return record.check
 
     def unanswered_seconds(self, peer: Peer) -> float:
@@ -87,10 +94,3 @@ class Health:
 
     def _record(self, peer: Peer) -> _Record:
         return self._records.get(peer) or self._records.setdefault(peer, _Record())
-
-    def _has_session(self, peer: Peer) -> bool:
-        app = self._app
-        return not app.closed and (peer is app.local or app.peers.get(peer.name) is peer)
-
-    def _on_ping(self, peer: Peer) -> None:
-        pass

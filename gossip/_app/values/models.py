@@ -10,7 +10,7 @@ import sys
 from typing import Any
 
 from gossip._app.values.annotations import evaluate, own_annotations
-from gossip._app.values.records import Compile, keeping_fields
+from gossip._app.values.records import Compile, keeping_fields, warn_of_constructor
 from gossip._native.values import Adapted, Converter, Model, Notes, Plain
 
 _set = object.__setattr__
@@ -41,7 +41,7 @@ def model(kind: Any, compile: Compile, private: bool) -> Converter:
             values[name] = fields[name].decode(Plain().encode(extra.pop(name)))
         instance = _construct(kind, values, given, extra)
         if kind.__pydantic_post_init__:
-            keeping_fields(fields, values, lambda: _post_init(instance))
+            keeping_fields(fields, values, lambda: _post_init(instance, private))
         if sent:
             instance.__pydantic_private__.update(sent)
         return instance
@@ -91,10 +91,15 @@ def _construct(kind: Any, values: dict[str, Any], given: set[str], extra: dict[s
     return instance
 
 
-def _post_init(instance: Any) -> Any:
+def _post_init(instance: Any, is_entry: bool) -> Any:
     given, extra = set(instance.model_fields_set), instance.model_extra
     extra = extra and Plain().decode(Plain().encode(extra))
-    instance.model_post_init(None)
+    try:
+        instance.model_post_init(None)
+    except Exception as error:
+        if not is_entry:
+            raise
+        warn_of_constructor(type(instance).__name__, type(error).__name__)
     _set(instance, "__pydantic_fields_set__", given)
     if extra:
         instance.model_extra.update(extra)

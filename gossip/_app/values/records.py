@@ -2,20 +2,27 @@
 
 A receiver runs the constructor of a dataclass, because `__post_init__` may create what cannot be
 sent, such as a lock. Afterwards it restores each field that the constructor has changed.
+
+A constructor may refuse an argument of a call, but not an entry (`private`): its checks are for new
+objects, and the program may have changed the fields since.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import inspect
+import logging
 from collections import deque
 from collections.abc import Callable, Mapping
-from functools import cached_property
+from contextlib import suppress
+from functools import cached_property, lru_cache
 from types import MemberDescriptorType, NoneType
 from typing import Any, TypeAlias, get_type_hints
 
 from gossip._app.values.annotations import qualifier
 from gossip._native.values import Converter, Notes, Record, TypedDict
+
+_log = logging.getLogger("gossip")
 
 Compile: TypeAlias = Callable[[str, Any], Converter]
 """Returns the converter for a field of a class, given the field's name and annotation."""
@@ -53,6 +60,16 @@ def keeping_fields(
             intact = _encoding(field, spare[name]) == data
             object.__setattr__(instance, name, spare[name] if intact else field.decode(data))
     return instance
+
+
+@lru_cache(maxsize=256)  # once for each class
+def warn_of_constructor(kind: str, error: str) -> None:
+    _log.warning(
+        "the constructor of %s raises %s for the present fields of an entry. The entry keeps its "
+        "fields, but lacks what the constructor would have set after that",
+        kind,
+        error,
+    )
 
 
 def _encoding(field: Converter, value: object) -> bytes | None:
@@ -95,14 +112,27 @@ def dataclass(kind: Any, compile: Compile, private: bool) -> Converter:
     keywords = _keywords(kind)
     defaults = _defaults(kind)
 
+    def blank(values: dict[str, Any]) -> Any:
+        instance = object.__new__(kind)
+        missing = {name: make() for name, make in defaults.items() if name not in values}
+        for name, value in missing.items():
+            object.__setattr__(instance, name, value)
+        return instance
+
     def construct(values: dict[str, Any]) -> object:
         if keywords is None:
-            instance = object.__new__(kind)
-            missing = {name: make() for name, make in defaults.items() if name not in values}
-            for name, value in missing.items():
-                object.__setattr__(instance, name, value)
-            return instance
-        return kind(**{keywords[name]: value for name, value in values.items() if name in keywords})
+            return blank(values)
+        arguments = {keywords[name]: value for name, value in values.items() if name in keywords}
+        try:
+            return kind(**arguments)
+        except Exception as error:
+            if not private or fields.keys() - values.keys() - defaults.keys():
+                raise
+            warn_of_constructor(kind.__name__, type(error).__name__)
+        instance = blank(values)
+        with suppress(Exception):  # keeps what the constructor makes before it raises
+            instance.__init__(**arguments)
+        return instance
 
     def build(values: dict[str, Any]) -> object:
         return keeping_fields(fields, values, lambda: construct(values))

@@ -6,6 +6,12 @@ cdef int check_count(Py_ssize_t left) except -1:
     return 0
 
 
+cdef inline bint may_change(Converter item, Py_ssize_t count) noexcept:
+    """Whether another thread is likely to run while these items are written. They are then taken
+    from a copy, which is made in one step."""
+    return count > 16 and (FREE_THREADED or not (type(item) is Scalar or type(item) is Plain))
+
+
 cdef inline bint is_float(Converter item) noexcept:
     return type(item) is Scalar and (<Scalar>item).kind is float
 
@@ -42,6 +48,9 @@ cdef list read_floats(Reader r, Py_ssize_t count):
 
 cdef int write_items(Writer w, Converter item, items) except -1:
     cdef Py_ssize_t left = len(items)
+    if may_change(item, left):
+        items = list(items)
+        left = len(items)
     w.enter()
     w.array(left)
     if type(items) is list and left > 16 and is_float(item) and write_floats(w, items, left):
@@ -78,6 +87,9 @@ cdef list read_items(Reader r, Converter item):
 
 cdef int write_map(Writer w, Converter key, Converter item, dict items, bint as_pairs) except -1:
     cdef Py_ssize_t left = len(items)
+    if may_change(key, left) or may_change(item, left):
+        items = items.copy()
+        left = len(items)
     w.enter()
     if as_pairs:
         w.array(left)

@@ -1,4 +1,10 @@
 """Keeps the entries of `handover` dicts in the store. It is imported only if the node has one.
 
 docs/internals/protocol/app.md specifies it, under "Entries in a store". Begin with `cache.py`.
+
+* `group.py` runs the calls of one dict, and `groups.py` has what all dicts of an app share.
+* `stored_dict.py` puts together `cache.py`, `loader.py` and `storeless.py`.
+* `release.py` gives up keys, and `outside.py` saves what no call for its key has changed.
+* `rows.py` has the format of a row, `spaces.py` finds the rows, and `deletions.py` notices when a
+  command has deleted some.
 """

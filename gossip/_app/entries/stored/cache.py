@@ -17,10 +17,11 @@ from xxhash import xxh3_64_intdigest
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.entries.entries import Entries, equal_keys, own_key
-from gossip._app.values.codec import pack, too_large, unpack
+from gossip._app.entries.stored import rows
+from gossip._app.values.codec import pack, too_large
 from gossip._store.rows import Conflict, Row, StoreError
 from gossip._store.store import Store
-from gossip.errors import ArgumentError, WrongTypeError
+from gossip.errors import ArgumentError
 
 RETURNED = "returned"
 """Has a row for each space whose entries have begun to come back from members without a store."""
@@ -36,40 +37,37 @@ class Known(NamedTuple):
     Attributes:
         digest: of the entry as this member encodes it, which may differ from the row's value.
         used: a time of the store's clock after which no call has used the entry; 0 if unknown.
-        view: the ID of the view in which a call has last read the row.
+        period: that of the cache when a call last read the row.
     """
 
     version: int = 0
     digest: int = 0
     used: int = 0
-    view: int | None = None
+    period: int | None = None
 
 
 ABSENT = Known()
 
 
 class KeyInUse:
-    """The calls that overlap on one key. They share one entry, so after an `error` all fail.
+    """The calls that overlap on one key, and so share one entry. They are numbered as they end.
 
     Attributes:
+        confirmed: the last call that the store has confirmed.
+        failed: the last call that had ended when a write failed.
+        error: why that write failed, until another succeeds.
+        is_lost: no write of this entry can succeed, so all these calls fail.
+        unconfirmed: the digest of each write that may have been applied, by its version.
         default: the encoded default of the key, which no row could restore after an error.
     """
 
-    __slots__ = ("confirmed", "default", "error", "finished", "key", "loaded", "lock", "users")
+    finished = confirmed = failed = 0
+    error, is_lost = "", False
+    default: list[bytes] | None = None
 
     def __init__(self, key: bytes, loaded: bool) -> None:
-        self.key, self.loaded, self.lock = key, loaded, asyncio.Lock()
-        self.users = self.finished = self.confirmed = 0
-        self.error = ""
-        self.default: bytes | None = None
-
-
-def pairs_of(row: Row) -> list[bytes]:
-    """The encoded (key, value) pairs of a row: one, unless the dict has both 7 and "7"."""
-    match unpack(row.value or b"") if row.version else []:
-        case list() as pairs if all(type(each) is bytes for each in pairs):
-            return pairs
-    raise WrongTypeError("it is no list of entries")
+        self.key, self.loaded, self.lock, self.users = key, loaded, asyncio.Lock(), 0
+        self.unconfirmed: dict[int, int] = {}
 
 
 class RowCache:
@@ -77,14 +75,17 @@ class RowCache:
 
     Args:
         find_space: returns the space of the rows.
-        view: returns the ID of the current view.
         is_mine: whether this member ranks first for a key.
         on_drop: called with a key whose entry may now differ from its row.
+        on_discard: called with a key whose changed entry is about to be replaced by its row.
 
     Attributes:
         space: empty until `open` has returned.
         known: by key. It has no key without a row.
         defaults: the keys that the dict had at the start, until the store has their entries.
+        initial: the keys whose rows are emptied instead of deleted; see rows.py.
+        period: a call reads its row unless another has in this period. Add 1 to begin a new one.
+        is_shared: other members run calls for this member's keys, so each call reads its row.
         marked: the keys of `known` whose entry went to a member without a store.
         unsent: the keys whose rows this member may have marked, though their entries did not go.
         has_met_storeless: whether such members have served beside this one, or have sent entries
@@ -102,18 +103,21 @@ class RowCache:
         entries: Entries,
         expire_after: float | None,
         find_space: Callable[[], Awaitable[str]],
-        view: Callable[[], int],
         is_mine: Callable[[bytes], bool],
         on_drop: Callable[[bytes], None],
+        on_discard: Callable[[bytes], None],
     ) -> None:
         self._app, self.store, self.entries = app, store, entries
-        self._find_space, self._view, self._on_drop = find_space, view, on_drop
+        self._find_space, self._on_drop, self._on_discard = find_space, on_drop, on_discard
         self._is_mine = is_mine
         self._lifetime = None if expire_after is None else round(expire_after * 1000)
         self.space = ""
         self.known: dict[bytes, Known] = {}
         keys = map(entries.key_bytes, [*entries.values])
         self.defaults = {key for key in keys if key is not None}
+        self.initial = {*self.defaults}
+        self.period, self.is_shared = 1, False
+        self._outdated: set[bytes] = set()  # their rows lack fields that their entries have got
         self.marked: set[bytes] = set()
         self.unsent: set[bytes] = set()
         self.has_met_storeless = False
@@ -137,18 +141,17 @@ class RowCache:
     async def enter(
         self, key: bytes, start_by: float | None = None, nested: bool = True
     ) -> KeyInUse:
-        """Loads the entry, unless a call has read it in this view. Match it with `leave`.
+        """Loads the entry, unless a call has read it in this period. Match it with `leave`.
 
         Raises:
             TimeoutError: `start_by`, a time of the loop, has passed.
         """
-        while (use := self.in_use.get(key)) is not None and use.error:
+        while (use := self.in_use.get(key)) is not None and use.is_lost:
             if nested:  # the key stays in use until this call ends
                 raise StoreError(use.error)
-            async with asyncio.timeout_at(start_by):
-                await self._app.changed.wait()
+            await self._wait_for_end(use, start_by)
         if use is None:
-            loaded = self.known.get(key, ABSENT).view == self._view()
+            loaded = self.known.get(key, ABSENT).period == self.period and not self.is_shared
             if loaded and self._contended_until:
                 loaded = self._app.loop.time() >= self._contended_until
             use = self.in_use[key] = KeyInUse(key, loaded)
@@ -164,15 +167,39 @@ class RowCache:
                 raise
         return use
 
+    async def _wait_for_end(self, use: KeyInUse, start_by: float | None) -> None:
+        try:
+            async with asyncio.timeout_at(start_by):
+                await self._app.changed.wait()
+        except TimeoutError:
+            reason = f"a call still runs on a version of it that was not saved: {use.error}"
+            self.entries.report("blocked", f"refuses calls for the entry {use.key!r}: {reason}")
+            raise StoreError(reason) from None
+
     async def _load(self, use: KeyInUse) -> None:
+        if use.is_lost:
+            raise StoreError(use.error)
         if not use.loaded:
             await self.open()
-            view, version = self._view(), self.known.get(use.key, ABSENT).version
+            period, version = self.period, self.known.get(use.key, ABSENT).version
             row = await self.store.get(self.space, use.key, version)
-            if row.mark and not self._is_mine(use.key):
+            if use.error:
+                self._resume(use, row)
+            elif row.mark and not self._is_mine(use.key):
                 raise StoreError("it has gone to a member without a store")
-            self.install(row, view)
+            else:
+                self.install(row, period)
             use.loaded = True
+
+    def _resume(self, use: KeyInUse, row: Row) -> None:
+        """After a failed write, the calls that still run go on with their entry, unless another
+        member has written the row. A missing row may have been written here, and deleted there."""
+        known = self.known.get(use.key, ABSENT)
+        if row.version in use.unconfirmed:
+            self.known[use.key] = Known(row.version, use.unconfirmed[row.version], row.used)
+        elif row.version != known.version or (not row.version and any(use.unconfirmed.values())):
+            self._fail(use, error := Conflict("another member may have changed it"))
+            raise error
 
     async def confirm(self, use: KeyInUse) -> None:
         """Returns when the store has the entry as it is now, or as a later call has left it."""
@@ -180,41 +207,68 @@ class RowCache:
         async with use.lock:
             if use.confirmed >= ticket:
                 return
-            if use.error:
+            if use.is_lost or use.failed >= ticket:
                 raise StoreError(use.error)
-            finished = use.finished
             try:
-                await self._write_or_check(use.key)
+                if not use.loaded:
+                    await self._load(use)
+                finished = use.finished
+                await self._write_or_check(use)
             except BaseException as error:
-                use.error = str(error) or "the write was cancelled"
-                if isinstance(error, Conflict):
-                    self.conflicts += 1
-                    self._contended_until = self._app.loop.time() + limits.CONTENDED_SECONDS
+                self._fail(use, error)
                 raise
-            use.confirmed = finished
+            use.confirmed, use.error, use.unconfirmed = finished, "", {}
             self.defaults.discard(use.key)
 
-    async def _write_or_check(self, key: bytes) -> None:
-        store, known = self.store, self.known.get(key, ABSENT)
-        data, digest = self._encode(key)
+    def _fail(self, use: KeyInUse, error: BaseException) -> None:
+        if isinstance(error, Conflict) and not use.is_lost:
+            self.conflicts += 1
+            self._contended_until = self._app.loop.time() + limits.CONTENDED_SECONDS
+        use.error, use.failed = str(error) or "the write was cancelled", use.finished
+        use.loaded, use.is_lost = False, isinstance(error, Conflict | _Unstorable)
+
+    async def _write_or_check(self, use: KeyInUse) -> None:
+        key, known = use.key, self.known.get(use.key, ABSENT)
+        try:
+            pairs = self._encode(key)
+        except _Unstorable:
+            pairs = await self._encode_later(use)
+        digest = _digest_of(pairs)
         used = 0 if self._lifetime is None else self.stamp(known.used)
-        if digest != known.digest:
-            _check_size(data)
+        if digest != known.digest or key in self._outdated or key in self.defaults:
             if known.digest == _WITHHELD:
                 await self._keep_withheld(key)
-            version = await store.swap(self.space, key, known.version, data, used=used)
+            initial = key in self.initial
+            value = _checked(rows.value_of(pairs, initial=initial)) if pairs or initial else None
+            if not known.version and use.users > 1 and not initial:
+                # If the next write fails, `_resume` can tell by this row what became of it.
+                await self._write(use, rows.value_of([], initial=False), 0, used)
+            await self._write(use, value, digest, used)
+            self._outdated.discard(key)
         elif known.version and (used != known.used or key in self.marked):
-            version = await store.update(self.space, key, known.version, used=used)
-        elif (await store.get(self.space, key, known.version)).version == known.version:
-            return
-        else:
+            use.unconfirmed[new := self.store.new_version()] = digest
+            await self.store.update(self.space, key, known.version, used=used, new=new)
+            self.known[key] = Known(new, digest, used, known.period or self.period)
+        elif (await self.store.get(self.space, key, known.version)).version != known.version:
             raise Conflict("another member has changed it")
-        if version:
-            self.known[key] = Known(version, digest, used, known.view or self._view())
-        else:
-            del self.known[key]
         if key in self.marked:
             self._on_unmarked(key, was_used=known.digest != _WITHHELD)
+
+    async def _write(self, use: KeyInUse, value: bytes | None, digest: int, used: int) -> None:
+        key, known = use.key, self.known.get(use.key, ABSENT)
+        use.unconfirmed[new := self.store.new_version()] = digest
+        if await self.store.swap(self.space, key, known.version, value, used=used, new=new):
+            self.known[key] = Known(new, digest, used, known.period or self.period)
+        else:
+            self.known.pop(key, None)
+
+    async def _encode_later(self, use: KeyInUse) -> list[bytes]:
+        """The thread of another call may be in the middle of a change."""
+        for _ in range(limits.ENCODE_ATTEMPTS if use.users > 1 else 0):
+            await asyncio.sleep(limits.WINDOW_SECONDS)
+            with suppress(_Unstorable):
+                return self._encode(use.key)
+        return self._encode(use.key)
 
     async def _keep_withheld(self, key: bytes) -> None:
         if (row := await self.store.get(self.space, key)).mark and row.value:
@@ -243,7 +297,7 @@ class RowCache:
             self.forget(use.key)
             if use.default and use.key in self.defaults:
                 with suppress(ArgumentError):
-                    self._put(unpack(use.default))
+                    self._put(use.default)
             self._app.notify()
         if use.error or not use.loaded:
             self._on_drop(use.key)
@@ -252,41 +306,62 @@ class RowCache:
 
     async def read(self, keys: list[bytes]) -> list[Row]:
         """Reads the rows of at most `page_size` keys, and adapts that size to their values."""
-        rows = await self.store.get_many(self.space, keys) if keys else []
-        if size := sum(len(row.value or b"") for row in rows):
-            fitting = len(rows) * limits.BATCH_BYTES // size
+        found = await self.store.get_many(self.space, keys) if keys else []
+        if size := sum(len(row.value or b"") for row in found):
+            fitting = len(found) * limits.BATCH_BYTES // size
             self.page_size = max(1, min(fitting, 4 * self.page_size, limits.LOAD_ROWS))
-        return rows
+        return found
 
-    def install(self, row: Row, view: int | None = None) -> None:
+    def install(self, row: Row, period: int | None = None) -> None:
         """Replaces the entry with the row's. One that never had a row stays, such as a default."""
         key = row.key
         version, digest, _, _ = self.known.get(key, ABSENT)
         if row.version != version:
             if key not in self.defaults and self.has_changed(key):
-                self._report_replaced(key)
+                self.discard_change(key)
             self.defaults.discard(key)
             self.forget(key)
+            if rows.is_initial(row):
+                self.initial.add(key)
             digest = _WITHHELD if self._withholds(row) else self._put_row(row)
         if row.version:
-            self.known[key] = Known(row.version, digest, row.used, view)
+            self.known[key] = Known(row.version, digest, row.used, period)
         if row.mark:
             self.marked.add(key)
 
     def _put_row(self, row: Row) -> int:
         """Returns the digest of the entry."""
         try:
-            self._put(pairs_of(row))
+            self._put(stored := rows.pairs_of(row))
         except ArgumentError as error:
             self.store.report_unreadable(self.space, row.key, str(error))
             raise Unreadable(f"the stored entry {row.key!r} cannot be read: {error}") from None
-        return self._digest(row.key)
+        try:
+            pairs = self._encode(row.key)
+            if pairs != stored and self._has_got_fields(row.key, stored, pairs):
+                self._outdated.add(row.key)
+                return self.digest(row.key)
+        except _Unstorable:
+            return _NO_DIGEST
+        if row.version and not pairs and row.key not in self.initial:
+            self._outdated.add(row.key)  # the write that was to follow has failed
+        return _digest_of(pairs)
+
+    def _has_got_fields(self, key: bytes, stored: list[bytes], pairs: list[bytes]) -> bool:
+        """Whether reading has added defaults, which another worker might make differently. An
+        entry that has only lost the fields of a newer version must not be written for that."""
+        if sum(map(len, pairs)) > sum(map(len, stored)):
+            return True
+        self._put(stored)
+        return self._encode(key) != pairs
 
     def _put(self, pairs: list[bytes]) -> None:
         for alias, value in [*map(self.entries.codec.decode, pairs)]:
             self.entries.values[alias] = value  # `Counter.update` would count the pairs
 
-    def _report_replaced(self, key: bytes) -> None:
+    def discard_change(self, key: bytes) -> None:
+        """Reports a changed entry that is about to be forgotten."""
+        self._on_discard(key)
         self.entries.discarded += 1
         self.entries.report(
             "outside",
@@ -301,6 +376,7 @@ class RowCache:
         """Removes the entry from the dict, but not from the store."""
         self.known.pop(key, None)
         self.marked.discard(key)
+        self._outdated.discard(key)
         self.entries.delete(key)
 
     @contextmanager
@@ -313,7 +389,7 @@ class RowCache:
         finally:
             self._watchers = [each for each in self._watchers if each is not keys]
 
-    def _encode(self, key: bytes, failures: int = 0) -> tuple[bytes | None, int]:
+    def _encode(self, key: bytes, failures: int = 0) -> list[bytes]:
         """An attempt also fails if the annotation wants the dict's own key, such as a member of an
         enum, or if another call changes the entry meanwhile, in a thread."""
         values, encode, pairs = self.entries.values, self.entries.codec.encode, []
@@ -324,23 +400,21 @@ class RowCache:
         except ArgumentError as error:
             if failures < 3:
                 return self._encode(key, failures + 1)
-            raise StoreError(str(error)) from None
-        if not pairs:
-            return None, 0
-        return (data := pack(pairs)), xxh3_64_intdigest(data)
+            raise _Unstorable(str(error)) from None
+        return pairs
 
-    def _encode_default(self, key: bytes) -> bytes | None:
+    def _encode_default(self, key: bytes) -> list[bytes] | None:
         try:
-            _check_size(data := self._encode(key)[0])
+            _checked(pack(pairs := self._encode(key)))
         except StoreError as error:
             text = f"cannot store the initial entry {key!r} of {self.entries.name}: {error}"
             self.entries.report("encode", text)
             return None
-        return data
+        return pairs
 
-    def _digest(self, key: bytes) -> int:
+    def digest(self, key: bytes) -> int:
         try:
-            return self._encode(key)[1]
+            return _digest_of(self._encode(key))
         except StoreError:
             return _NO_DIGEST
 
@@ -348,13 +422,16 @@ class RowCache:
 
     def has_changed(self, key: bytes) -> bool:
         digest = self.known.get(key, ABSENT).digest
-        return self._digest(key) != (0 if digest == _WITHHELD else digest)
+        return self.digest(key) != (0 if digest == _WITHHELD else digest)
+
+    def needs_write(self, key: bytes) -> bool:
+        return key in self._outdated or key in self.defaults or self.has_changed(key)
 
     async def save(self, key: bytes) -> None:
         use = await self.enter(key)
         try:
             # The row may have replaced the entry. A write of `used` would fail a call at its owner.
-            if key in self.marked or self.has_changed(key):
+            if key in self.marked or self.needs_write(key):
                 await self.confirm(use)
         finally:
             self.leave(use)
@@ -369,6 +446,8 @@ class RowCache:
     def is_due(self, key: bytes) -> bool:
         """Whether `expire` has anything to do for this key."""
         if self._lifetime is None or (known := self.known.get(key)) is None:
+            return False
+        if not known.digest and key in self.initial:  # the row keeps a deletion
             return False
         ends = known.used + self._lifetime + limits.CLOCKS_DIFFER_SECONDS * 1000
         return not known.used or ends < self.store.now()
@@ -386,9 +465,18 @@ class RowCache:
             self.leave(use)
 
 
-def _check_size(data: bytes | None) -> None:
-    if data is not None and len(data) > limits.VALUE_BYTES_MAX:
-        raise StoreError(str(too_large("the entry", len(data), limits.VALUE_BYTES_MAX)))
+def _digest_of(pairs: list[bytes]) -> int:
+    return xxh3_64_intdigest(pack(pairs)) if pairs else 0
+
+
+def _checked(value: bytes) -> bytes:
+    if len(value) > limits.VALUE_BYTES_MAX:
+        raise _Unstorable(str(too_large("the entry", len(value), limits.VALUE_BYTES_MAX)))
+    return value
+
+
+class _Unstorable(StoreError):
+    """The entry cannot be encoded, or is too large."""
 
 
 class Unreadable(StoreError):

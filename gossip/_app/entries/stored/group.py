@@ -4,60 +4,53 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.entries import roles
 from gossip._app.entries.expiry import sweep_pause
 from gossip._app.entries.group import Group
-from gossip._app.entries.stored.cache import RowCache
-from gossip._app.entries.stored.loader import RowLoader
-from gossip._app.entries.stored.release import Release
-from gossip._app.entries.stored.slices import for_each, select
-from gossip._app.entries.stored.storeless import Storeless, by_key
+from gossip._app.entries.stored.deletions import Deletions
+from gossip._app.entries.stored.outside import OutsideChanges
+from gossip._app.entries.stored.release import Messages, Release
+from gossip._app.entries.stored.slices import for_each
+from gossip._app.entries.stored.spaces import Spaces
+from gossip._app.entries.stored.stored_dict import StoredDict
+from gossip._app.entries.stored.storeless import by_key
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.metrics import Metrics
 from gossip._app.ownership.feature import Ownership
 from gossip._store.rows import StoreError
+from gossip._store.store import Store
 from gossip.errors import RequestError, UnavailableError
-
-if TYPE_CHECKING:
-    from gossip._app.entries.stored.groups import StoredGroups
 
 
 class StoredGroup(Group):
-    """See `Group`. What the dict has at the start are its *defaults*.
-
-    Attributes:
-        stores: the ID of the store of each member with this dict, or an empty text.
-    """
+    """See `Group`."""
 
     def __init__(
-        self, app: AppContext, specs: list[FunctionSpec], ownership: Ownership, shared: StoredGroups
+        self,
+        app: AppContext,
+        specs: list[FunctionSpec],
+        ownership: Ownership,
+        store: Store,
+        spaces: Spaces,
+        deletions: Deletions,
+        messages: Messages,
     ) -> None:
         super().__init__(app, specs, ownership)
-        self.cache = RowCache(
-            app,
-            shared.store,
-            self.entries,
-            self.expire_after,
-            partial(shared.spaces.of, self.name),
-            lambda: ownership.view.id,
-            self.is_mine,
-            lambda key: self.loader.add_dropped(key),
-        )
-        self.loader: RowLoader = RowLoader(app, self.cache, ownership, self.is_mine)
-        self.storeless = Storeless(self.cache)
-        self.stores: dict[str, str] = {}
-        self._release, self._view = Release(self, shared), ownership.view
+        self._stored = stored = StoredDict(self, store, spaces)
+        self.cache, self.loader = stored.cache, stored.loader
+        self._release, self._view = Release(stored, messages), ownership.view
+        self._outside = OutsideChanges(stored, self._release)
         self._other_store: str | None = None
         self._defaults = sorted(self.cache.defaults)  # until they are settled
-        self._calls_without_key = 0
+        self._deletions, self._settling, self._period_ends = deletions, asyncio.Lock(), 0.0
         app.spawn(self._keep_loaded())
+        app.spawn(self._outside.save_regularly())
         if self.expire_after:
             app.spawn(self._keep_expiring(self.expire_after))
 
@@ -66,13 +59,15 @@ class StoredGroup(Group):
             return
         self._view = self.ownership.view
         view, own = self.ownership.view, self.cache.store.id
-        self.stores = roles.store_ids(view, self.names)
-        others = (name for name, id in self.stores.items() if id not in ("", own))
+        self._stored.stores = roles.store_ids(view, self.names)
+        others = (name for name, id in self._stored.stores.items() if id not in ("", own))
         self._other_store = next((n for n in others if view.roles[n].phase == "active"), None)
-        storeless = (name for name, id in self.stores.items() if not id)
+        storeless = (name for name, id in self._stored.stores.items() if not id)
         self.cache.has_met_storeless |= any(view.roles[n].phase != "starting" for n in storeless)
+        self.cache.period += 1
+        self.cache.is_shared = roles.have_other_functions(view, self.names)
         self._release.on_view()
-        self.loader.on_view(self.stores)
+        self.loader.on_view(self._stored.stores)
 
     async def release(self) -> None:
         await self._release.all_keys()
@@ -80,18 +75,24 @@ class StoredGroup(Group):
     async def release_key(self, key: bytes, *, has_run: bool = False) -> None:
         await self._release.one_key(key, has_run=has_run)
 
-    async def receive(self, sender: str, pairs: list[bytes], idle: tuple[float, ...]) -> bool:
+    async def receive(
+        self, sender: str, pairs: list[bytes], idle: tuple[float, ...], provisional: tuple[int, ...]
+    ) -> bool:
         """The sender has no store."""
         entries = by_key(pairs, partial(self.entries.discard, sender))
         owners = self.ownership.latest_view().servers(self.name)
         if any(owners.owner(key) != self.app.local.name for key in entries):
             return False
         try:
-            await self.storeless.receive(sender, entries)
+            positions = {*provisional}
+            in_use = by_key(
+                [pair for n, pair in enumerate(pairs) if n not in positions], lambda _: None
+            )
+            await self._stored.storeless.receive(sender, entries, entries.keys() - in_use.keys())
         except StoreError:
             return False
         finally:
-            self.reload(entries)
+            self._stored.reload(entries)
         self.entries.received += len(pairs)
         return True
 
@@ -113,10 +114,6 @@ class StoredGroup(Group):
         if count := len(entries):
             self.app.warn(f"stops, and no member took over {count} entries of {self.name}")
 
-    def stays_in_store(self, key: bytes) -> bool:
-        """Whether the owner of the key has a store."""
-        return bool(self.stores.get(self.owner(key) or ""))
-
     def stats(self) -> Metrics:
         cache = self.cache
         stats = {"entries_conflicts_total": cache.conflicts, "scans_total": self.loader.scans}
@@ -124,16 +121,25 @@ class StoredGroup(Group):
 
     # Calls.
 
+    def may_stand_in(self, name: str, key: bytes) -> bool:
+        """The compare-and-set keeps such a call safe."""
+        return self._stored.stays_in_store(key) and self.stand_in(name, key) == self.app.local.name
+
     async def run(
-        self, key: bytes | None, nested: bool, start_by: float, call: Callable[[], Awaitable[bytes]]
+        self,
+        key: bytes | None,
+        argument: object,
+        nested: bool,
+        start_by: float,
+        call: Callable[[], Awaitable[bytes]],
     ) -> bytes:
-        if self._other_store is not None:
-            raise UnavailableError(f"has another store than {self._other_store}")
-        start_by += self.app.loop.time() - time.monotonic()
         if key is None:
-            return await self._run_with_all(start_by, call)
+            await self.load_all(start_by, at_once=True)
+            return await self._outside.run(argument, call)
+        if (check := self._check_cache()) is not None:
+            await asyncio.wait([check], timeout=limits.RECHECK_SECONDS)
         try:
-            use = await self.cache.enter(key, start_by, nested)
+            use = await self.cache.enter(key, self._on_loop(start_by), nested)
         except (StoreError, TimeoutError) as error:
             raise _not_loaded("the entry", error) from None
         try:
@@ -145,85 +151,77 @@ class StoredGroup(Group):
             self.cache.leave(use)
         return response
 
-    async def _run_with_all(self, start_by: float, call: Callable[[], Awaitable[bytes]]) -> bytes:
+    async def load_all(self, start_by: float, *, at_once: bool) -> None:
+        """Returns when the dict has the entries of this member. Raises UnavailableError.
+
+        Args:
+            at_once: also those that their former owners have not released yet.
+        """
+        if (check := self._check_cache()) is not None:
+            await asyncio.wait([check], timeout=limits.RECHECK_SECONDS)
+        ownership, left = self.ownership, start_by - time.monotonic()
         try:
-            async with asyncio.timeout_at(start_by):
-                # One member that hangs must not stop these calls; a scan replaces its release.
-                patience = min(1.0, (start_by - self.app.loop.time()) / 2)
-                await self.app.until(lambda: not self.ownership.waits, patience)
-                await self.loader.load(at_once=True)
+            async with asyncio.timeout(left):
+                if at_once:
+                    # One member that hangs must not stop these calls; a scan replaces its release.
+                    await self.app.until(lambda: not ownership.waits, min(1.0, left / 2))
+                await self.loader.load(at_once=at_once)
+                if self._defaults and self.cache.store.error is None:
+                    with suppress(StoreError):  # until then, each member has all defaults
+                        await self._settle()
         except (StoreError, TimeoutError) as error:
             raise _not_loaded("its entries", error) from None
-        self._calls_without_key += 1
-        try:
-            response = await call()
-            changed = await self.save(await self.keys())
-        except StoreError as error:
-            raise RequestError(f"could not confirm its entries: {error}") from None
-        finally:
-            self._calls_without_key -= 1
-        if of_others := [key for key in changed if not self.is_mine(key)]:
-            self.app.spawn(self._release.give_up(of_others))
-        return response
 
-    # Changes outside of a call for their key.
+    def _check_cache(self) -> asyncio.Task[None] | None:
+        """Finds out whether entries in memory may be outdated. See `Deletions.check` for the
+        result. Raises UnavailableError."""
+        if self._other_store is not None:
+            raise UnavailableError(f"has another store than {self._other_store}")
+        if (now := self.app.loop.time()) > self._period_ends:
+            self._period_ends = now + limits.CACHED_ROW_SECONDS
+            self.cache.period += self.ownership.members.has_failed_members()
+        return self._deletions.check()
+
+    def _on_loop(self, moment: float) -> float:
+        return moment - time.monotonic() + self.app.loop.time()
 
     def _may_have_entries(self) -> bool:
         return True
 
     def _is_stray(self, key: bytes) -> bool:
         places = self.cache.known, self.cache.defaults, self.cache.in_use, self.running
-        return not self._calls_without_key and not any(key in each for each in places)
-
-    def is_saved_when_it_leaves(self, key: bytes) -> bool:
-        return key not in self.cache.defaults
-
-    def reload(self, keys: Collection[bytes]) -> None:
-        """Has these rows read again: in the background, and before the next call."""
-        known = self.cache.known
-        known.update({key: known[key]._replace(view=None) for key in keys if key in known})
-        self.loader.add(keys)
-
-    async def keys(self, wanted: Callable[[bytes], bool] = lambda key: True) -> list[bytes]:
-        """The keys that have an entry or a row here. Those of defaults count only once saved."""
-        entries = self.entries
-        return await select(
-            [*self.cache.known, *entries.values],
-            lambda key: self.is_saved_when_it_leaves(key) and wanted(key),
-            entries.key_bytes,
-        )
-
-    async def save(self, keys: list[bytes]) -> list[bytes]:
-        """Writes the entries that have changed, and returns their keys. Raises StoreError."""
-        return await for_each(keys, self.cache.has_changed, self.cache.save)
+        return not self._stored.keyless_calls and not any(key in each for each in places)
 
     # The background.
 
     async def _keep_loaded(self) -> None:
-        app, cache = self.app, self.cache
-
-        def may_settle() -> bool:
-            is_due = bool(self._defaults or cache.marked)
-            return is_due and self.ownership.phase == "active" and not self.ownership.waits
-
         while True:
-            await app.until(lambda: self.loader.has_work() or may_settle())
+            await self.app.until(lambda: self.loader.has_work() or self._may_settle())
             try:
                 await self.loader.load()
-                if may_settle() and not self.loader.has_work():
-                    await self._settle()
+                await self._settle()
             except StoreError:  # the store reports it
                 await asyncio.sleep(limits.STORE_RETRY_SECONDS)
             await asyncio.sleep(limits.REFUSED_SECONDS)
 
+    def _may_settle(self) -> bool:
+        is_due = bool(self._defaults or self.cache.marked)
+        return is_due and self.ownership.phase == "active" and not self.ownership.waits
+
     async def _settle(self) -> None:
-        """No entry of a member without a store can still arrive, and lose to the rows written
-        here. So marked rows are used again or deleted, and defaults get a row."""
-        cache, defaults = self.cache, self._defaults
-        await for_each(sorted(cache.marked), self.is_mine, cache.save)
-        await self.save([*filter(self.stays_in_store, defaults)])
-        self._defaults, cache.defaults = [], set()
-        await self._release.give_up([key for key in defaults if not self.is_mine(key)])
+        """Once no entry of a member without a store can still arrive, and lose to the rows written
+        here, marked rows are used again or deleted, and defaults get a row."""
+        async with self._settling:
+            if not self._may_settle() or self.loader.has_work():
+                return
+            cache, defaults = self.cache, self._defaults
+            await for_each(sorted(cache.marked), self.is_mine, cache.save)
+            await for_each(
+                [*filter(self._stored.stays_in_store, defaults)], cache.needs_write, cache.save
+            )
+            cache.defaults = set()
+            await self._release.give_up([key for key in defaults if not self.is_mine(key)])
+            self._defaults = []
 
     async def _keep_expiring(self, seconds: float) -> None:
         def is_due(key: bytes) -> bool:

@@ -9,7 +9,9 @@ from gossip._app.context import AppContext
 from gossip._app.entries import roles
 from gossip._app.entries.group import group_with
 from gossip._app.entries.parts import Parts
+from gossip._app.entries.stored.deletions import Deletions
 from gossip._app.entries.stored.group import StoredGroup
+from gossip._app.entries.stored.release import Messages
 from gossip._app.entries.stored.spaces import Spaces
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
@@ -19,13 +21,7 @@ from gossip._store.store import Store
 
 
 class StoredGroups:
-    """Makes a group for each list of functions that share a dict.
-
-    Attributes:
-        keys: the message that names keys to their new owner.
-        all_named: the message that follows the last of those.
-        batches: sends entries to members without a store.
-    """
+    """Makes a group for each list of functions that share a dict."""
 
     def __init__(
         self,
@@ -35,11 +31,15 @@ class StoredGroups:
         ownership: Ownership,
         batches: Parts[..., bool],
     ) -> None:
-        self._app, self._ownership, self.store, self.batches = app, ownership, store, batches
-        self.spaces = Spaces(store, app.name, [[spec.name for spec in each] for each in sharing])
-        self.keys = app.message("function.keys", self._on_keys)
-        self.all_named = app.message("function.keys.end", self._on_all_named)
-        self.all = [StoredGroup(app, specs, ownership, self) for specs in sharing]
+        self._app, self._ownership, self._store = app, ownership, store
+        self._spaces = Spaces(store, app, [[spec.name for spec in each] for each in sharing])
+        messages = Messages(
+            app.message("function.keys", self._on_keys),
+            app.message("function.keys.end", self._on_all_named),
+            batches,
+        )
+        shared = store, self._spaces, Deletions(app, store, self._on_deletion), messages
+        self.all = [StoredGroup(app, specs, ownership, *shared) for specs in sharing]
         app.spawn(self._report_unclaimed())
 
     async def _report_unclaimed(self) -> None:
@@ -51,11 +51,16 @@ class StoredGroups:
         while await self._app.until(is_due):
             view = ownership.view
             try:
-                for space in await self.spaces.unclaimed(roles.stored_functions(view)):
-                    self.store.report_unclaimed(space)
+                for space in await self._spaces.unclaimed(roles.stored_functions(view)):
+                    self._store.report_unclaimed(space)
                 checked = view.versions
             except StoreError:
                 await asyncio.sleep(limits.STORE_RETRY_SECONDS)
+
+    def _on_deletion(self) -> None:
+        for group in self.all:
+            group.cache.period += 1
+            group.loader.add_doubt()
 
     def _group_with(self, names: list[str]) -> StoredGroup | None:
         self._ownership.refresh()

@@ -89,6 +89,11 @@ class RowLoader:
         else:  # while the store is down, calls may name any number of keys
             self._doubts += 1
 
+    def add_doubt(self) -> None:
+        """Any row may have changed."""
+        self._doubts += 1
+        self._app.notify()
+
     def on_all_named(self, member: str, leaves: bool, complete: bool) -> None:
         """A member has named the keys that it gives up; `complete` says whether it knew all."""
         role = self._ownership.view.roles.get(member)

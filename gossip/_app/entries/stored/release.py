@@ -10,17 +10,30 @@ import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import NamedTuple
 
 from gossip._app import limits
+from gossip._app.entries.parts import Parts
 from gossip._app.entries.stored.slices import select
+from gossip._app.entries.stored.stored_dict import StoredDict
+from gossip._app.messages import Message
 from gossip._app.ownership.view import Servers
 from gossip._store.rows import StoreError
 from gossip.errors import RequestError, TimeoutExpired
 
-if TYPE_CHECKING:
-    from gossip._app.entries.stored.group import StoredGroup
-    from gossip._app.entries.stored.groups import StoredGroups
+
+class Messages(NamedTuple):
+    """What a release sends.
+
+    Attributes:
+        keys: names keys to their new owner.
+        all_named: follows the last of those.
+        batches: has the entries for members without a store.
+    """
+
+    keys: Message[[list[str], list[bytes]], bool]
+    all_named: Message[[list[str], bool, bool], None]
+    batches: Parts[..., bool]
 
 
 class Release:
@@ -30,9 +43,10 @@ class Release:
         is_unfinished: rows must still go to members without a store.
     """
 
-    def __init__(self, group: StoredGroup, shared: StoredGroups) -> None:
-        self._group, self._shared, self._cache = group, shared, group.cache
-        self._app, self._ownership = group.app, group.ownership
+    def __init__(self, stored: StoredDict, messages: Messages) -> None:
+        self._stored, self._group, self._cache = stored, stored.group, stored.cache
+        self._app, self._ownership = stored.group.app, stored.group.ownership
+        self._messages = messages
         self._last_owners: Servers | None = None  # None once this member has released all keys
         self._released: set[bytes] = set()  # singly, since this member last was an owner
         self.is_unfinished = False
@@ -59,10 +73,9 @@ class Release:
 
     async def _finish_transfers(self) -> None:
         """Ends what members without a store have left half done."""
-        group = self._group
-        await group.storeless.wait_for_arrivals()
+        await self._stored.storeless.wait_for_arrivals()
         if self._cache.unsent:
-            group.reload(await group.storeless.take_back(group.stays_in_store))
+            self._stored.reload(await self._stored.storeless.take_back(self._stored.stays_in_store))
 
     async def one_key(self, key: bytes, *, has_run: bool) -> None:
         await self._finish_transfers()
@@ -76,17 +89,19 @@ class Release:
     async def all_keys(self) -> None:
         if not self._has_served():
             return
-        group, loader, has_left = self._group, self._group.loader, self._has_left
+        group, loader, has_left = self._group, self._stored.loader, self._has_left
         await self._finish_transfers()
-        loaded = await group.keys(has_left)  # first, because an entry may be dropped meanwhile
+        loaded = await self._stored.keys(
+            has_left
+        )  # first, because an entry may be dropped meanwhile
         named = await self.give_up(await select(loader.unloaded(), has_left) + loaded)
         leaves = self._ownership.phase == "draining"
         for member, peer in self._ownership.peers.items():
-            if group.stores.get(member):
+            if self._stored.stores.get(member):
                 complete = named and loader.knows_keys_for(member)
-                self._shared.all_named.send(peer, group.names, leaves, complete)
+                self._messages.all_named.send(peer, group.names, leaves, complete)
         owners = self._ownership.view.servers(group.name).names
-        if self._last_owners and not all(map(group.stores.get, owners)):
+        if self._last_owners and not all(map(self._stored.stores.get, owners)):
             await self._send_all_rows()
         self.is_unfinished = False
         if owners and not self._is_owner():
@@ -98,7 +113,7 @@ class Release:
             try:
                 await self._cache.open()
                 async for page in self._cache.store.scan(self._cache.space, values=False):
-                    due = (row.key for row in page if self._group.storeless.is_due(row))
+                    due = (row.key for row in page if self._stored.storeless.is_due(row))
                     await self._send_rows([*filter(self._is_unreleased, due)])
                 return
             except StoreError:
@@ -106,20 +121,24 @@ class Release:
 
     async def give_up(self, keys: list[bytes]) -> bool:
         """Saves and drops entries. Returns whether their owners have been told of all."""
-        group, cache, missing = self._group, self._cache, self._group.loader.missing
+        group, cache, missing = self._group, self._cache, self._stored.loader.missing
         try:
-            await group.save([key for key in keys if group.is_saved_when_it_leaves(key)])
+            await self._stored.save(
+                [key for key in keys if self._stored.is_saved_when_it_leaves(key)]
+            )
         except StoreError as error:
-            self._app.warn(f"loses changes of {group.name} that no call has confirmed: {error}")
+            self._stored.report_unsaved(error)
         by_owner: dict[str, list[bytes]] = {}
         for number, key in enumerate(keys, 1):
             while key in cache.in_use and self._has_left(key):  # another task saves it
                 await asyncio.sleep(limits.WINDOW_SECONDS)
             if self._has_left(key) and (owner := group.owner(key)) is not None:
-                if key in cache.known or key in missing or key in group.loader.reading:
+                if key in cache.known or key in missing or key in self._stored.loader.reading:
                     missing[key] = None  # in case this is cancelled
                     by_owner.setdefault(owner, []).append(key)
-                if group.is_saved_when_it_leaves(key):
+                if self._stored.is_saved_when_it_leaves(key):
+                    if self._stored.keyless_calls and cache.has_changed(key):  # since it was saved
+                        cache.discard_change(key)
                     cache.forget(key)
             if number % limits.NAMED_KEYS == 0:
                 await asyncio.sleep(0)
@@ -127,11 +146,11 @@ class Release:
 
     async def _name(self, owner: str, keys: list[bytes]) -> bool:
         """Names keys to their owner. If that fails, the owner will scan."""
-        named = bool(self._group.stores.get(owner))
+        named = bool(self._stored.stores.get(owner))
         for start in range(0, len(keys), limits.NAMED_KEYS):
             some = keys[start : start + limits.NAMED_KEYS]
             named = named and await self._name_some(owner, some)
-            self._group.loader.discard(k for k in some if not self._group.is_mine(k))
+            self._stored.loader.discard(k for k in some if not self._group.is_mine(k))
         return named
 
     async def _name_some(self, owner: str, keys: list[bytes]) -> bool:
@@ -139,7 +158,7 @@ class Release:
         with suppress(RequestError, TimeoutExpired, TimeoutError):
             async with asyncio.timeout(seconds):
                 while (peer := self._ownership.peers.get(owner)) is not None:
-                    if await self._shared.keys.request(peer, seconds, self._group.names, keys):
+                    if await self._messages.keys.request(peer, seconds, self._group.names, keys):
                         return True
                     await asyncio.sleep(limits.REFUSED_SECONDS)  # the views will soon agree
         return False
@@ -157,7 +176,7 @@ class Release:
                 while (start := end) < len(owned):
                     end += self._cache.page_size
                     # If it were cancelled, entries that have arrived would be sent again.
-                    send = partial(self._group.storeless.send, owned[start:end], transfer)
+                    send = partial(self._stored.storeless.send, owned[start:end], transfer)
                     is_connected = owner in self._ownership.peers
                     if not (is_connected and await asyncio.shield(self._app.spawn(send()))):
                         keys += owned[start:]
@@ -170,7 +189,7 @@ class Release:
         by_owner: dict[str, list[bytes]] = {}
         for key in keys:
             owner = self._group.owner(key)
-            if owner and not self._group.stores.get(owner) and key not in self._group.running:
+            if owner and not self._stored.stores.get(owner) and key not in self._group.running:
                 by_owner.setdefault(owner, []).append(key)
         return by_owner
 
@@ -179,7 +198,7 @@ class Release:
         if (peer := self._ownership.peers.get(owner)) is not None:
             with suppress(RequestError, TimeoutExpired):
                 seconds = limits.BATCH_SECONDS
-                accepted = await self._shared.batches.request(peer, seconds, group.names, pairs)
+                accepted = await self._messages.batches.request(peer, seconds, group.names, pairs)
                 group.sent += accepted * len(pairs)
                 return accepted
         return False

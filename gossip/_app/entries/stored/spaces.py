@@ -10,8 +10,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
+from gossip._app.context import AppContext
 from gossip._app.ownership.view import key_bytes
 from gossip._store.rows import Conflict, Row
 from gossip._store.store import Store
@@ -24,9 +25,9 @@ class Spaces:
         groups: the names of the functions of each dict.
     """
 
-    def __init__(self, store: Store, app: str, groups: list[list[str]]) -> None:
-        self._store, self._groups = store, groups
-        self._names, self._prefix = f"names/{_quoted(app)}", f"entries/{_quoted(app)}/"
+    def __init__(self, store: Store, app: AppContext, groups: list[list[str]]) -> None:
+        self._store, self._app, self._groups = store, app, groups
+        self._names, self._prefix = f"names/{_quoted(app.name)}", f"entries/{_quoted(app.name)}/"
         self._found: dict[str, str] = {}
         self._lock = asyncio.Lock()
 
@@ -69,7 +70,24 @@ class Spaces:
                     await self._store.swap(
                         self._names, key, row.version, space.encode(), used=deploy
                     )
+        if not rows:
+            await self._mention_former_apps(own)
         return found
+
+    async def _mention_former_apps(self, functions: set[bytes]) -> None:
+        """At the first start of an app: another with the same functions may be its former name."""
+        for space in await self._store.spaces("names/"):
+            other = unquote(space.removeprefix("names/"))
+            if other in self._app.node._apps:
+                continue
+            named = await self._store.get_many(space, sorted(functions))
+            spaces = await self._store.spaces(f"entries/{space.removeprefix('names/')}/")
+            if spaces and any(row.version for row in named):
+                self._app.warn(
+                    f"starts without entries, but the store has some for the same functions of an "
+                    f"app {other}, in {', '.join(spaces)}. If you have renamed that app, they stay "
+                    "unused until it has its former name again"
+                )
 
 
 def _latest_spaces(names: list[str], rows: dict[bytes, Row]) -> set[str]:

@@ -7,14 +7,15 @@ entry that arrives wins only over a marked row, or where there is no row. The lo
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Container, Iterator
 from contextlib import suppress
 from typing import TypeAlias
 
 from gossip._app import limits
-from gossip._app.entries.stored.cache import RETURNED, RowCache, pairs_of
+from gossip._app.entries.stored.cache import RETURNED, RowCache
+from gossip._app.entries.stored.rows import is_empty, is_initial, pairs_of, value_of
 from gossip._app.ownership.view import key_bytes
-from gossip._app.values.codec import first_scalar, pack
+from gossip._app.values.codec import first_scalar
 from gossip._store.limits import ROW_VALUE_BYTES_MAX
 from gossip._store.rows import Conflict, Row, StoreError
 from gossip.errors import ArgumentError
@@ -40,7 +41,9 @@ class Storeless:
             try:
                 await self._record_direction(returned=False)
                 found = await self._cache.read(keys)
-                for batch in self._batches([*filter(self.is_due, found)]):
+                for batch in self._batches(
+                    [r for r in found if self.is_due(r) and not is_empty(r)]
+                ):
                     await _all([self._claim(row) for row in batch])
                     if not await transfer([pair for pairs in batch.values() for pair in pairs]):
                         return False
@@ -102,11 +105,17 @@ class Storeless:
         if batch:
             yield batch
 
-    async def receive(self, sender: str, entries: dict[bytes, list[bytes]]) -> None:
-        """Stores the encoded pairs of each key. Raises StoreError; a repeat does no harm."""
+    async def receive(
+        self, sender: str, entries: dict[bytes, list[bytes]], provisional: Container[bytes]
+    ) -> None:
+        """Stores the encoded pairs of each key; for those of `provisional` only if there is no
+        row. Raises StoreError; a repeat does no harm."""
         async with self._receiving:
-            await self._record_direction(returned=True)
+            await self._cache.open()
+            if not all(key in provisional for key in entries):
+                await self._record_direction(returned=True)
             found = await self._store.get_many(self._cache.space, [*entries])
+            found = [row for row in found if not (row.version and row.key in provisional)]
             await _all([self._receive(sender, row, entries[row.key]) for row in found])
 
     async def wait_for_arrivals(self) -> None:
@@ -115,11 +124,12 @@ class Storeless:
             pass
 
     async def _receive(self, sender: str, row: Row, pairs: list[bytes]) -> None:
-        cache, data = self._cache, pack(pairs)
+        cache, initial = self._cache, is_initial(row)
+        data = value_of(pairs, initial=initial)
         if len(data) > ROW_VALUE_BYTES_MAX:
             cache.entries.discard(sender, f"{row.key!r} has {len(data):,} bytes, too many to store")
             return
-        if row.version and row.value != data:
+        if not is_empty(row) and row.value != data:
             if _wins(row):
                 why = f"{sender}, which has no store, has changed it"
                 await self._store.keep_loser(cache.space, row.key, row.value or b"", why)
@@ -152,7 +162,8 @@ def _combined(row: Row, pairs: list[bytes]) -> bytes | None:
     """The value with the pairs of both, unless they disagree. 7 and "7" may arrive one by one."""
     try:
         both = [*dict.fromkeys(pairs_of(row) + pairs)]
-        return pack(both) if len({*map(first_scalar, both)}) == len(both) else None
+        agree = len({*map(first_scalar, both)}) == len(both)
+        return value_of(both, initial=is_initial(row)) if agree else None
     except ArgumentError:
         return None
 

@@ -1,0 +1,96 @@
+"""Saves the changes of a stored dict that no call for their key has made.
+
+They come from calls by `at` and `at_all`, from calls for another key, and from other code. Only a
+comparison of all entries finds them. A change is discarded if its entry did not come from the
+present row, as in a member that does not own the key.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from gossip._app import limits
+from gossip._app.entries.entries import equal_keys
+from gossip._app.entries.stored.release import Release
+from gossip._app.entries.stored.slices import for_each
+from gossip._app.entries.stored.stored_dict import KeylessCall, StoredDict
+from gossip._app.ownership.view import key_bytes
+from gossip._store.rows import StoreError
+from gossip.errors import ArgumentError, RequestError
+
+
+class OutsideChanges:
+    """A part of a `StoredGroup`."""
+
+    def __init__(self, stored: StoredDict, release: Release) -> None:
+        self._stored, self._release, self._calls = stored, release, stored.keyless_calls
+        self._group, self._cache, self._entries = stored.group, stored.cache, stored.group.entries
+
+    async def run(self, argument: object, function: Callable[[], Awaitable[bytes]]) -> bytes:
+        """Runs a call without a key, and saves all changes. Raises RequestError."""
+        call = KeylessCall(None, None if self._calls else {*self._entries.values})
+        with suppress(ArgumentError):
+            call.named = key_bytes(argument)
+        for other in self._calls:
+            other.before = None
+        self._calls.append(call)
+        default = self._digest_of_default(call.named)
+        try:
+            response = await function()
+            if default is not None and self._digest_of_default(call.named) not in (None, default):
+                raise StoreError(f"the initial entry {call.named!r} is not in the store yet")
+            await self._save(self._cache.needs_write)
+        except StoreError as error:
+            raise RequestError(f"could not confirm its entries: {error}") from None
+        finally:
+            self._calls.remove(call)
+        for key in call.discarded:
+            if self._has_changed(call, key):
+                raise RequestError(
+                    f"discards its change of the entry {key!r}, because the store has another. "
+                    f"{self._group.owner(key)} owns that key: change it in a call by at_owner"
+                )
+        return response
+
+    def _digest_of_default(self, key: bytes | None) -> int | None:
+        """The comparison of all entries leaves out defaults, which may have to wait for a row."""
+        return self._cache.digest(key) if key is not None and key in self._cache.defaults else None
+
+    def _has_changed(self, call: KeylessCall, key: bytes) -> bool:
+        """A call that only reads must not fail for the change of another. In doubt only the log
+        and `problems()` tell of the loss."""
+        if key == call.named or call.before is None:
+            return key == call.named
+        return self._group.is_mine(key) or call.before.isdisjoint(equal_keys(key))
+
+    async def save_regularly(self) -> None:
+        """The pause grows with the dict, so that this takes a few percent of a processor."""
+        group, entries, ownership = self._group, self._entries, self._group.ownership
+
+        def has_changed(key: bytes) -> bool:
+            if self._calls or key in group.running or not self._cache.has_changed(key):
+                return False
+            if not entries.is_blank(key):
+                entries.warn(
+                    "unsaved",
+                    f"finds a change of the entry {key!r} of {group.name} that no call for this "
+                    "key has made. Such a change waits a minute or more for the store, so a crash "
+                    "can lose it",
+                )
+            return True
+
+        while True:
+            await asyncio.sleep(limits.SWEEP_SECONDS_MAX + len(entries) * 2e-4)
+            if ownership.phase == "active" and not (ownership.waits or self._cache.store.error):
+                try:
+                    await self._save(has_changed)
+                except StoreError as error:
+                    self._stored.report_unsaved(error)
+
+    async def _save(self, wanted: Callable[[bytes], bool]) -> None:
+        group = self._group
+        saved = await for_each(await self._stored.keys(), wanted, self._cache.save)
+        if of_others := [key for key in saved if not group.is_mine(key)]:
+            group.app.spawn(self._release.give_up(of_others))

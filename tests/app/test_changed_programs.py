@@ -1,0 +1,152 @@
+"""Entries through deploys that change their class, or rename a function or the app."""
+
+import asyncio
+import threading
+from dataclasses import dataclass, field
+from functools import partial
+from uuid import UUID, uuid4
+
+import pydantic
+import pytest
+
+import gossip
+import gossip.sim
+from gossip._app.values.codec import Codec
+from gossip._store.model import model_at
+from tests.app.counters import (
+    KEYS,
+    SPACE,
+    URL,
+    count,
+    counter,
+    problems,
+    program,
+    replace,
+    restart,
+)
+from tests.app.pool import Pool, on
+
+once = gossip.sim.test(seeds=1)
+
+
+@dataclass
+class Ticket:
+    rides: int
+
+    def __post_init__(self):
+        self.lock = threading.Lock()
+        if self.rides < 1:
+            raise ValueError("a new ticket has a ride")
+
+
+class TicketModel(pydantic.BaseModel):
+    rides: int
+
+    def model_post_init(self, context):
+        Ticket(self.rides)
+
+
+@pydantic.dataclasses.dataclass
+class ValidatedTicket:
+    rides: int = pydantic.Field(gt=0)
+
+
+@pytest.mark.parametrize("kind", [Ticket, TicketModel, ValidatedTicket])
+def test_a_constructor_refuses_an_argument_but_no_entry(kind, caplog):
+    used_up = kind(rides=1)
+    used_up.rides = 0
+    argument, entry = Codec(kind, "it"), Codec(kind, "it", private=True)
+    with pytest.raises(gossip.WrongTypeError):
+        argument.decode(argument.encode(used_up))
+    copy = entry.decode(entry.encode(used_up))
+    assert (copy, vars(copy).keys()) == (used_up, vars(used_up).keys())
+    assert f"the constructor of {kind.__name__} raises" in caplog.text
+
+
+@dataclass
+class Account:
+    name: str
+
+
+@dataclass
+class AccountWithKey:
+    name: str
+    api_key: UUID = field(default_factory=uuid4)
+
+
+@dataclass
+class AccountWithLongNote:
+    name: str
+    note: str = "x" * 100
+
+
+@pytest.mark.parametrize("key", ["k", None], ids=["at_owner", "at"])
+@pytest.mark.parametrize("old", [Account, AccountWithLongNote])
+@once
+async def test_the_default_of_an_added_field_is_saved_before_a_call_returns_it(world, old, key):
+    pool = Pool(world, partial(program, values=AccountWithKey))
+    [worker] = await pool.add(1, partial(program, values=old))
+    await worker.run(lambda d: d.update(k=old("ada")))
+    first = await (await replace(pool, None)).run(lambda d: d["k"].api_key, key)
+    worker, other = await restart(pool)
+    await pool.stop(other)
+    assert await worker.run(lambda d: d["k"].api_key) == first
+
+
+@once
+async def test_a_read_by_an_older_version_keeps_the_field_of_a_newer_one(world):
+    pool = Pool(world, partial(program, values=AccountWithKey))
+    [worker] = await pool.add()
+    await worker.run(lambda d: d.update(k=AccountWithKey("ada")))
+    rows = model_at(URL).rows(SPACE)
+    worker = await replace(pool, partial(program, values=Account))
+    assert await worker.run(lambda d: d["k"]) == "Account(name='ada')"
+    assert model_at(URL).rows(SPACE) == rows
+
+
+@pytest.mark.parametrize("new_names", [["count", "new"], ["count", "more", "new"]])
+@once
+async def test_with_a_store_each_version_can_call_the_function_that_the_other_lacks(
+    world, new_names
+):
+    pool = Pool(world, partial(counter, names=["count", "old"]))
+    old, _ = await pool.add(2)
+    new, _ = await pool.add(2, partial(counter, names=new_names))
+    for number, worker in enumerate([old, new, old, new], 1):
+        assert await count(worker) == [number] * len(KEYS)
+    await asyncio.sleep(1)
+    assert (sum(len(each.views) for each in pool.workers.values()), problems(pool)) == (40, "")
+
+
+@once
+async def test_without_a_store_a_call_of_a_renamed_function_waits_only_for_a_quick_deploy(world):
+    pool = Pool(world, partial(counter, store=None, names=["count", "old"]))
+    [old] = await pool.add()
+    [new] = await pool.add(1, partial(counter, store=None, names=["count", "new"]))
+    await asyncio.sleep(5)
+    began = world.now
+    with pytest.raises(gossip.UnavailableError, match="rename a function in two deploys"):
+        await count(new)
+    assert world.now < began + 1
+    [newer] = await pool.add(1, partial(counter, store=None, names=["count", "newer"]))
+    calls = asyncio.ensure_future(count(newer, by=0))
+    await asyncio.sleep(1)
+    await pool.stop(old, new)
+    assert len(await calls) == len(KEYS)
+
+
+@pytest.mark.parametrize(("names", "mentions"), [(["count"], 1), (["other"], 0)])
+@once
+async def test_the_rows_of_a_renamed_app_are_mentioned_at_its_first_start(
+    world, caplog, names, mentions
+):
+    def renamed(app, worker):
+        worker.app = gossip.App("renamed")
+        counter(worker.app, worker, names=names)
+
+    pool = Pool(world, counter)
+    await count((await pool.add())[0], "a")
+    for _ in range(2):
+        worker, _ = await restart(pool, renamed)
+        await on(worker, worker.count.at_owner("a"))
+    assert sum(f"an app test, in {SPACE}." in each for each in caplog.messages) == mentions

@@ -1,0 +1,205 @@
+"""Without any fault, an entry is what the last acknowledged call has left.
+
+Each run draws a program's initial entries, and deploys of it that add a field, rename a function or
+add initial entries. One client for each key knows what its entry must be.
+"""
+
+import asyncio
+import itertools
+import random
+from dataclasses import dataclass, field
+from functools import partial
+
+import pytest
+
+import gossip
+from gossip._app.entries import entries, memory
+from gossip._app.entries.stored import cache, group, rows, stored_dict
+from tests.app.pool import Pool, assert_caught, on, story_test
+
+URL = "postgresql://db/site"
+KEYS = [f"k{number}" for number in range(12)]
+INITIAL = [-1]
+
+
+@dataclass
+class Cart:
+    items: list[int] = field(default_factory=list)
+
+
+@dataclass
+class CartWithToken(Cart):
+    token: int = field(default_factory=partial(random.randint, 1, 1 << 40))
+
+    def __post_init__(self):
+        if len(self.items) > 1:
+            raise ValueError("a new cart has at most one item")
+
+
+class Shop(Pool):
+    """`kind`, `reader` and `initial` describe the version of the workers that start next."""
+
+    def __init__(self, world, store):
+        super().__init__(world, self._declare)
+        self.store, self.kind, self.reader = store, Cart, "show"
+        self.initial = set(random.sample(KEYS, 6))
+        self.has_old_class = self.is_busy = True
+        self._numbers_of_items = itertools.count()
+
+    def _declare(self, app, worker):
+        kind, worker.settings = self.kind, {"store": self.store}
+        carts = {key: kind([*INITIAL]) for key in sorted(self.initial)}
+        function = app.function(handover=carts, handover_type=dict[str, kind])
+
+        async def act(key: str, action: str, item: int) -> tuple[list[int], int]:
+            if action in ("add", "peek"):
+                carts.setdefault(key, kind()).items.extend([item] * (action == "add"))
+            cart = (carts.pop if action == "take" else carts.get)(key, Cart())
+            return cart.items, getattr(cart, "token", 0)
+
+        async def read(key: str, action: str, item: int) -> tuple[list[int], int]:
+            return await act(key, action, item)
+
+        read.__name__ = self.reader
+        worker.act, worker.read = function(act), function(read)
+
+    async def client(self, key):
+        possible, token = [INITIAL if key in self.initial else []], 0
+        while self.is_busy or len(possible) > 1:
+            await asyncio.sleep(random.uniform(0, 1))
+            action = random.choice(["add", "add", "read", "read", "take", "at"])
+            item, had_old_class = next(self._numbers_of_items), self.has_old_class
+            try:
+                result = await self._call(key, action, item)
+            except gossip.RequestError:
+                assert action == "at", "a call failed"
+                possible += [[*each, item] for each in possible]
+                continue
+            if result is None:
+                continue
+            if action in ("add", "at"):
+                possible = [[*each, item] for each in possible]
+            items, new_token = result
+            assert items in possible, f"lost: {key} has {items}, not {possible}"
+            assert token in (0, new_token), "the default of a field has changed"
+            possible, token = [items], 0 if had_old_class or not items else new_token
+            if action == "take":
+                # Only a store remembers that an initial entry was deleted.
+                possible, token = [[]], 0
+            if not (self.store or possible[0]) and key in self.initial:
+                possible = [[], INITIAL] if self.is_busy else [[]]
+
+    async def _call(self, key, action, item):
+        """Returns None if the call has not changed or read the entry."""
+        workers = [each for each in self.workers.values() if not each.stopping]
+        worker, target = random.choice(workers), random.choice(workers).name
+        try:
+            if action != "at":
+                function = worker.read if action == "read" else worker.act
+                return await on(worker, function.at_owner(key, action, item))
+            if self.store:
+                return await on(worker, worker.act.at(target, key, "add", item))
+            await on(worker, worker.act.at(target, key, "peek", item))
+        except gossip.UnavailableError as error:
+            is_renamed = not self.store and "in two deploys" in str(error)
+            if not (action == "at" or is_renamed):
+                raise AssertionError(f"a call failed: {error}") from None
+        return None
+
+    async def deploy(self):
+        """One by one, or all at once as gunicorn does."""
+        old = [*self.workers.values()]
+        for some in random.choice([[old], [[each] for each in old]]):
+            await self.add(len(some))
+            await asyncio.sleep(random.choice([0, 1, 4]))
+            for each in some:
+                each.stopping = True
+            await asyncio.sleep(3.5 if self.reader != "show" and not self.store else 0.5)
+            await self.stop(*some)  # its clients have got their answers
+        self.has_old_class = self.kind is Cart
+
+
+async def deploys(world, store):
+    shop = Shop(world, store)
+    await shop.add(random.randint(1, 3))
+    late = [key for key in KEYS if key not in shop.initial][:2]
+    clients = [asyncio.ensure_future(shop.client(key)) for key in KEYS if key not in late]
+    for change in random.sample(["field", "rename", "initial", "nothing"], 4):
+        await asyncio.sleep(random.uniform(1, 3))
+        if change == "field":
+            shop.kind = CartWithToken
+        elif change == "rename":
+            shop.reader = "show_cart"
+        elif change == "initial":
+            shop.initial.update(late)
+            await shop.add()
+            await asyncio.sleep(1)  # from now on, workers of the old version may own these keys
+            clients += [asyncio.ensure_future(shop.client(key)) for key in late]
+        await shop.deploy()
+    await shop.deploy()
+    shop.is_busy = False
+    await asyncio.gather(*clients)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("store", [None, URL], ids=["memory", "store"])
+@story_test()
+async def test_deploys_keep_each_entry_as_the_last_call_has_left_it(world, store):
+    await deploys(world, store)
+
+
+def keep_the_own_initial_entry(patch):
+    on_change = memory.MemoryGroup.on_change
+
+    def at_once(self):
+        self.entries.provisional.clear()
+        on_change(self)
+
+    patch(memory.MemoryGroup, "on_change", at_once)
+
+
+def keep_an_entry_of_another_member(patch):
+    patch(entries.Entries, "check_added_keys", lambda *_: None)
+
+
+def delete_the_row_of_an_initial_entry(patch):
+    write = cache.RowCache._write
+
+    def delete(self, use, value, digest, used):
+        return write(self, use, value if digest else None, digest, used)
+
+    patch(cache.RowCache, "_write", delete)
+
+
+def know_only_the_own_initial_entries(patch):
+    patch(rows, "is_initial", lambda _: False)
+
+
+def save_no_added_field(patch):
+    patch(cache.RowCache, "_has_got_fields", lambda *_: False)
+
+
+def discard_a_change_silently(patch):
+    patch(stored_dict.StoredDict, "_on_discard", lambda *_: None)
+
+
+def stand_in_for_nobody(patch):
+    patch(group.StoredGroup, "may_stand_in", lambda *_: False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("plant", "store", "symptom"),
+    [
+        (keep_the_own_initial_entry, None, "lost"),
+        (keep_an_entry_of_another_member, None, "lost"),
+        (delete_the_row_of_an_initial_entry, URL, "lost"),
+        (know_only_the_own_initial_entries, URL, "lost"),
+        (save_no_added_field, URL, "has changed"),
+        (discard_a_change_silently, URL, "lost"),
+        (stand_in_for_nobody, URL, "a call failed"),
+    ],
+    ids=lambda each: getattr(each, "__name__", ""),
+)
+def test_a_planted_bug_is_caught(plant, store, symptom):
+    assert_caught(plant, partial(deploys, store=store), symptom)

@@ -50,6 +50,12 @@ class Context(AdminContext):
     registrations: RegistrationStore | None = None
     kubernetes: Cluster | None = None
 
+    def discard_unclaimed_checks(self) -> None:
+        """Call it once all defined services are registered. A service with an invalid definition
+        keeps its saved checks until a reload registers it."""
+        if self.registrations is not None:
+            self.registrations.discard_unclaimed(keep=self.definitions.broken)
+
 
 class Component:
     """A feature that runs alongside the node.

@@ -1,4 +1,9 @@
-"""Persists registrations across agent restarts: one file per service, and one for node checks."""
+"""Persists registrations across agent restarts: one file per service, and one for node checks.
+
+Of a service that a configuration file or Kubernetes defines, only the added checks are saved, under
+the key `ServiceChecks`. Releases up to 0.5.0 read such a file as a node without checks, and delete
+it when they register the service.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +20,7 @@ from typing import Any, get_args
 
 from gossip._util.text import printable
 from gossip._util.validation import is_bad_path
-from gossip.catalog.check_types import PID, TTL, Kind
+from gossip.catalog.check_types import PID, TTL, Kind, Maintenance
 from gossip.catalog.records import (
     Check,
     InvalidRecordError,
@@ -42,20 +47,26 @@ class Registration:
     """A service and its checks, or the checks of the node itself.
 
     Attributes:
-        service: None for the node.
+        id: the service id; empty for the node.
+        service: None for the node, and for a service whose definition is not saved.
         kinds: the check definitions, with their ids.
         last: the latest results by check id; `load` omits stale ones.
+        added: the ids of the checks that were added to the service after its registration.
     """
 
+    id: str
     service: Service | None
     kinds: Sequence[Kind]
     last: Mapping[str, Check]
+    added: Collection[str]
 
 
 class RegistrationStore:
     """The directory of saved registrations. Unreadable files are logged and skipped.
 
-    failing: whether the last write failed.
+    Attributes:
+        failing: whether the last write failed.
+        unclaimed: the saved checks of services that have not been registered again, by service id.
     """
 
     def __init__(self, path: Path, forbidden: Collection[str] = ()) -> None:
@@ -72,6 +83,7 @@ class RegistrationStore:
         self._forbidden = forbidden
         self._downtime = 0.0
         self._error_logged = self.failing = False
+        self.unclaimed: dict[str, Registration] = {}
         try:
             path.mkdir(0o700, parents=True, exist_ok=True)
             self._downtime = time.time() - path.stat().st_mtime
@@ -95,17 +107,14 @@ class RegistrationStore:
                 trial.unlink()
                 self.failing = False
 
-    def save(self, id: str, registration: Registration) -> None:
-        """Saves a background change, such as a new status. Write errors are logged once.
-
-        id: the service id; empty for the node.
-        """
+    def save(self, registration: Registration) -> None:
+        """Saves a background change, such as a new status. Write errors are logged once."""
         try:
-            self.stage(id, registration)
+            self.stage(registration)
         except OSError as error:
-            self._log_write_error(id or "checks", error)
+            self._log_write_error(registration.id or "checks", error)
         else:
-            self.commit(id)
+            self.commit(registration.id)
 
     def _log_write_error(self, what: str, error: OSError) -> None:
         if not self._error_logged:
@@ -116,15 +125,17 @@ class RegistrationStore:
             _log.error(text, self._path, printable(what), error.strerror)
         self._error_logged = self.failing = True
 
-    def stage(self, id: str, registration: Registration) -> None:
+    def stage(self, registration: Registration) -> None:
         """Writes a registration to a temporary file, which `commit` activates. Raises OSError."""
-        service = registration.service
-        checks = [_check_to_json(kind, registration.last[kind.id]) for kind in registration.kinds]
+        id, service = registration.id, registration.service
+        checks = [_check_to_json(kind, registration) for kind in registration.kinds]
         document = {
             "ID": id,
             "Service": None if service is None else write_service(service).decode(),
             "Checks": checks,
         }
+        if id and service is None:
+            document |= {"Checks": [], "ServiceChecks": checks}
         new = self._file(id).with_suffix(".new")
         self._path.mkdir(0o700, parents=True, exist_ok=True)
         try:
@@ -152,16 +163,29 @@ class RegistrationStore:
             self._log_write_error(id, error)
 
     def load(self) -> Iterator[Registration]:
-        """Yields all saved registrations."""
+        """Yields the saved services and the checks of the node, and fills `unclaimed`."""
         for file in sorted(self._path.glob("*.json")):
             try:
-                yield self._read(json.loads(file.read_bytes()))
+                saved = self._read(json.loads(file.read_bytes()))
+                if saved.id and saved.service is None:
+                    self.unclaimed[saved.id] = saved
+                else:
+                    yield saved
             except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
                 _log.warning("%s is left out: %s", file, printable(f"{error}"))
 
+    def discard_unclaimed(self, keep: Collection[str]) -> None:
+        """Deletes the checks of services that are no longer defined, except for the ids in `keep`.
+        Otherwise a later service with the same id would get them."""
+        for id in [each for each in self.unclaimed if each not in keep]:
+            checks = ", ".join(kind.id for kind in self.unclaimed.pop(id).kinds)
+            text = "service %s is no longer defined, so its saved checks are deleted: %s"
+            _log.info(text, printable(id), printable(checks))
+            self.remove(id)
+
     def _read(self, document: Any) -> Registration:
-        service, kinds, last = document["Service"], [], {}
-        for each in document["Checks"]:
+        service, kinds, last, added = document["Service"], [], {}, set()
+        for each in document.get("ServiceChecks", document["Checks"]):
             kind: Kind = _KINDS[each["Type"]](**each["Given"])
             reason = ""
             if kind.type in self._forbidden:
@@ -174,21 +198,24 @@ class RegistrationStore:
                 _log.warning("check %s is left out: %s", printable(kind.id), reason)
                 continue
             kinds.append(kind)
+            if each.get("Added", isinstance(kind, Maintenance)):  # 0.5.0 does not say
+                added.add(kind.id)
             if self._downtime < max(DOWNTIME_MAX, kind.seconds if isinstance(kind, TTL) else 0.0):
                 last[kind.id] = read_check(kind.id, each["Last"].encode())
         if service is not None:
             service = read_service(document["ID"], service.encode())
-        return Registration(service, kinds, last)
+        return Registration(str(document["ID"]), service, kinds, last, added)
 
     def _file(self, id: str) -> Path:
         return self._path / f"{sha256(id.encode()).hexdigest()[:32]}.json"
 
 
-def _check_to_json(kind: Kind, last: Check) -> dict[str, Any]:
+def _check_to_json(kind: Kind, registration: Registration) -> dict[str, Any]:
     return {
         "Type": kind.type,
         "Given": asdict(kind),
-        "Last": write_check(last).decode(),
+        "Last": write_check(registration.last[kind.id]).decode(),
+        "Added": kind.id in registration.added,
         "Began": _process_start_time(kind.pid) if isinstance(kind, PID) else None,
     }
 

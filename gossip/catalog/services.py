@@ -94,6 +94,7 @@ class Services(Discovery, Closing):
         self._grace = grace
         self._not_saved: set[str] = set()
         self._checks_not_saved: set[str] = set()
+        self._added: set[str] = set()  # the checks that are saved even if their service is not
         self._check_tasks: set[asyncio.Task[None]] = set()
         self._local_services: dict[str, Service] = {}
         self._checks: dict[str, Check] = {}
@@ -183,7 +184,8 @@ class Services(Discovery, Closing):
             check: its health check: `TTL`, `PID`, `TCP`, `HTTP`, or several. Without any it is
                 passing as long as this node is alive.
             replace_checks: whether to remove earlier checks of this service that are not given now.
-            saved: whether to persist it in the `folder`, if there is one.
+            saved: whether to persist it in the `folder`, if there is one. If not, it gets the
+                checks that `add_check` has persisted for this id, also with `replace_checks`.
             kind: `connect-proxy` if it accepts mutual TLS for another service.
             proxy: Consul's `Proxy` object, such as `{"DestinationServiceName": "db"}`.
             native: whether it accepts mutual TLS itself.
@@ -202,23 +204,31 @@ class Services(Discovery, Closing):
         given = name, id, port, address, tuple(tags), dict(meta or {}), weights
         service = Service(*given, (), self._grace, kind, dict(proxy or {}), native)
         new_checks = self._build_checks(service, kinds)
+        defined = [*new_checks]
+        resumed_kinds, resumed = self._resumed_checks(service, defined)
+        kinds, new_checks = kinds + resumed_kinds, new_checks | resumed
         others = [
             each.id
             for each in self._checks_of(id)
             if each.id not in new_checks and each.type != Maintenance.type
         ]
-        retained = () if replace_checks else others
+        retained = [it for it in others if not replace_checks or (not saved and it in self._added)]
         service = replace(service, check_ids=(*retained, *new_checks))
         value = encode_valid_service(service)
         if problem := next(proxy_errors(service), None):
             raise gossip.ArgumentError(problem)
-        staged = saved and self._stage(service, new_checks, kinds, retained)
+        staged = saved and self._stage(service, new_checks, kinds, retained, added=resumed)
         self._start(new_checks, kinds, {SERVICE + id: value})
         self._local_services[id] = service
         for each in others:
             if each not in retained:
                 self._stop_check(each)
         (self._not_saved.discard if saved else self._not_saved.add)(id)
+        self._added.update(resumed)
+        if not saved:
+            self._added.difference_update(defined)
+        if self._store is not None:
+            self._store.unclaimed.pop(id, None)
         self._save(id, staged)
         return id
 
@@ -254,14 +264,14 @@ class Services(Discovery, Closing):
         staged = (
             saved
             and service_id not in self._not_saved
-            and self._stage(service, new_checks, [check], self._checks)
+            and self._stage(service, new_checks, [check], self._checks, added=new_checks)
         )
         self._start(new_checks, [check], {})
-        (self._checks_not_saved.discard if saved else self._checks_not_saved.add)(
-            next(iter(new_checks))
-        )
+        [id] = new_checks
+        (self._checks_not_saved.discard if saved else self._checks_not_saved.add)(id)
+        (self._added.add if saved and self._store is not None else self._added.discard)(id)
         self._save(service_id, staged)
-        return next(iter(new_checks))
+        return id
 
     async def remove_check(self, id: str) -> None:
         """Stops and removes a check of this node.
@@ -512,6 +522,7 @@ class Services(Discovery, Closing):
         if not self._ids[service_id]:
             del self._ids[service_id]
         self._sent.pop(id, None)
+        self._added.discard(id)
         self._runners.pop(id).stop()
 
     # Persistence across restarts.
@@ -522,11 +533,13 @@ class Services(Discovery, Closing):
         new_checks: Mapping[str, Check],
         kinds: Sequence[Kind],
         retained: Collection[str],
+        added: Collection[str],
     ) -> bool:
         """Stages a registration for `_save` to commit. Returns whether anything was staged.
 
-        service: None for the node. new_checks, kinds: the added checks. retained: ids of existing
-        checks that remain. Raises StateError.
+        service: None for the node. new_checks, kinds: the new checks. retained: ids of existing
+        checks that remain. added: ids of the new checks that are no part of the service's
+        definition. Raises StateError.
         """
         if self._store is None or self._restoring:
             return False
@@ -535,10 +548,9 @@ class Services(Discovery, Closing):
         known = {each.id: each for each in before.kinds} | {
             each: replace(kind, id=each) for each, kind in zip(new_checks, kinds, strict=True)
         }
+        last, added = {**before.last, **new_checks}, {*added, *(known.keys() & self._added)}
         try:
-            self._store.stage(
-                id, Registration(service, list(known.values()), {**before.last, **new_checks})
-            )
+            self._store.stage(Registration(id, service, list(known.values()), last, added))
         except OSError as error:
             text = f"the registration cannot be written: {error.strerror}"
             raise gossip.StateError(text) from None
@@ -551,24 +563,48 @@ class Services(Discovery, Closing):
             if each.id in retained and each.id not in self._checks_not_saved
         }
         kinds = [replace(self._runners[id].kind, id=id) for id in last]
-        return Registration(self._local_services.get(service_id), kinds, last)
+        service = None if service_id in self._not_saved else self._local_services.get(service_id)
+        return Registration(service_id, service, kinds, last, last.keys() & self._added)
 
     def _save(self, service_id: str, staged: bool = False) -> None:
         if self._store is None:
             return
-        if service_id in self._not_saved:  # an earlier registration may have been saved
-            self._store.remove(service_id)
-        elif staged:
+        if staged:
             self._store.commit(service_id)
-        else:
-            self._store.save(service_id, self._registration(service_id, self._checks))
+        elif service_id not in self._not_saved:
+            self._store.save(self._registration(service_id, self._checks))
+        elif (only_added := self._registration(service_id, self._added)).kinds:
+            self._store.save(only_added)
+        else:  # an earlier registration may have been saved
+            self._store.remove(service_id)
 
     def _delete_saved(self, service_id: str) -> None:
         if self._store is not None:
             self._store.remove(service_id)
 
+    def _resumed_checks(
+        self, service: Service, defined: Collection[str]
+    ) -> tuple[list[Kind], dict[str, Check]]:
+        """Returns the checks that were added to a service before the restart, if it has not been
+        registered since. They are written with the service, so that it never seems to pass without
+        them. A check that is defined now replaces a saved one with the same id."""
+        if self._store is None or (saved := self._store.unclaimed.get(service.id)) is None:
+            return [], {}
+        kinds, checks = [], {}
+        for kind in (each for each in saved.kinds if each.id not in defined):
+            try:
+                [check] = self._build_checks(service, [kind]).values()
+                self._create_runner(check.id, kind).stop()  # raises if its process has ended
+            except gossip.ArgumentError as error:
+                _log.warning("check %s is left out: %s", printable(kind.id), error)
+            else:
+                kinds.append(kind)
+                checks[check.id] = saved.last.get(check.id, check)
+        return kinds, checks
+
     async def _restore(self, saved: Registration) -> None:
         service = saved.service
+        self._added.update(saved.added)
         self._checks.update(saved.last)  # so that re-registering keeps the last results
         try:
             if service is None:

@@ -173,11 +173,11 @@ def put(cluster, name, namespace, *pods, event="ADDED"):
 
 
 @asynccontextmanager
-async def syncing(**settings):
+async def syncing(on_synced=lambda: None, **settings):
     given = config(namespaces=["default", "shop"], **settings)
     async with services("n1") as catalog:
         cluster = Cluster(given)
-        sync = Sync(cluster, catalog, given)
+        sync = Sync(cluster, catalog, given, on_synced)
         task = asyncio.create_task(sync.run())
 
         async def has(*expected):
@@ -188,6 +188,15 @@ async def syncing(**settings):
         finally:
             task.cancel()
             await asyncio.wait([task])
+
+
+@pytest.mark.sockets(runs=1)
+async def test_saved_checks_are_discarded_only_after_the_instances_are_registered():
+    registered = []
+    async with syncing(lambda: registered.append(len(catalog.own))) as (cluster, _, catalog, _):
+        put(cluster, "web", "default", "198.18.0.1", "198.18.0.2")
+        await until(lambda: registered)
+    assert registered[0] == 2
 
 
 @pytest.mark.sockets(runs=1)

@@ -48,6 +48,8 @@ class CatalogComponent(Component):
     async def running(self) -> AsyncIterator[None]:
         async with self.context.catalog:
             await self.apply()
+            if not self.context.config.kubernetes_cluster:  # its instances are registered later
+                self.context.discard_unclaimed_checks()
             try:
                 yield
             finally:

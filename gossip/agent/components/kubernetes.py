@@ -71,7 +71,7 @@ class KubernetesSyncComponent(Component):
 
         context, cluster = self.context, self.context.kubernetes
         assert cluster is not None
-        sync = Sync(cluster, context.catalog, context.config)
+        sync = Sync(cluster, context.catalog, context.config, context.discard_unclaimed_checks)
 
         def problems() -> Iterator[gossip.Problem]:
             for error in cluster.errors():

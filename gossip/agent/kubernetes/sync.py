@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 
@@ -43,11 +44,21 @@ _log = logging.getLogger("gossip")
 class Sync:
     """Registers the Services of a `Cluster` in the catalog.
 
+    Args:
+        on_synced: called whenever the catalog has caught up with the cluster.
+
     Attributes:
         skipped: why Services are not registered.
     """
 
-    def __init__(self, cluster: Cluster, catalog: Services, config: AgentConfig) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        catalog: Services,
+        config: AgentConfig,
+        on_synced: Callable[[], None],
+    ) -> None:
+        self._on_synced = on_synced
         self.skipped: dict[Key, str] = {}
         self._cluster, self._catalog, self._config = cluster, catalog, config
         node = catalog.node
@@ -103,6 +114,7 @@ class Sync:
             while cluster.outdated:
                 await self._sync(cluster.outdated.pop())
                 await asyncio.sleep(0)  # there can be thousands
+            self._on_synced()
             if self._record_key not in state:
                 with suppress(gossip.NoRoomError):  # `skipped` already reports a full store
                     state[self._record_key] = self._node.name.encode()

@@ -1,0 +1,132 @@
+"""With `data_dir`, a service from a file keeps its maintenance mode and its added checks."""
+
+import json
+import logging
+import subprocess
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+from gossip.agent.component import Context
+from gossip.agent.components.catalog import CatalogComponent
+from gossip.agent.config.merge_sources import load_settings
+from gossip.catalog import PID, TTL, Health
+from tests.support.catalog_nodes import no_room, node
+
+pytestmark = pytest.mark.sockets(runs=1)
+
+WEB = {"name": "web", "port": 80, "check": {"ttl": "1h", "status": "passing"}}
+BROKEN = {**WEB, "port": "eighty"}
+MAINTENANCE = "_service_maintenance:web"
+
+
+@pytest.fixture
+def agent(tmp_path):
+    """Runs the catalog of an agent whose file defines these services."""
+
+    def settings(services):
+        (file := tmp_path / "web.json").write_text(json.dumps({"services": services}))
+        return load_settings({"data_dir": str(tmp_path)}, [str(file)], environment={})
+
+    @asynccontextmanager
+    async def run(*services):
+        async def reload(*services):
+            context.definitions = settings(services).definitions
+            await component.apply()
+
+        async with node("a") as own:
+            given = settings(services)
+            context = Context(own, config=given.agent, definitions=given.definitions)
+            component = CatalogComponent(context)
+            async with component.running():
+                yield SimpleNamespace(catalog=context.catalog, reload=reload)
+
+    return run
+
+
+def statuses(agent):
+    return {id: check.status for id, check in agent.catalog.own_checks.items()}
+
+
+async def test_they_outlast_restarts_and_changes_of_the_file_until_they_are_removed(agent):
+    async with agent(WEB) as a:
+        await a.catalog.maintain("web", reason="disk")
+        await a.catalog.add_check(TTL(3600, id="queue"), service_id="web")
+        a.catalog.report("queue", Health.WARNING)
+    expected = {"service:web": "passing", MAINTENANCE: "critical", "queue": "warning"}
+    async with agent({**WEB, "port": 81}) as a:
+        assert (statuses(a), a.catalog.own["web"].port) == (expected, 81)
+        assert a.catalog.own_checks[MAINTENANCE].notes == "disk"
+        # Other nodes show a service only when they have all of these checks.
+        assert {*a.catalog.own["web"].check_ids} == {*expected}
+        await a.reload({"name": "web"})
+    async with agent({"name": "web"}) as a:
+        assert statuses(a) == {MAINTENANCE: "critical", "queue": "warning"}
+        await a.catalog.maintain("web", enable=False)
+        await a.catalog.remove_check("queue")
+    async with agent(WEB) as a:
+        assert statuses(a) == {"service:web": "passing"}
+
+
+async def test_they_stay_when_a_file_replaces_a_registration(agent):
+    async with agent() as a:
+        await a.catalog.register("web", check=TTL(3600, id="replaced"))
+        await a.catalog.add_check(TTL(3600, id="queue"), service_id="web")
+    for services in [], [WEB], [WEB]:
+        async with agent(*services) as a:
+            found = statuses(a)
+    assert found == {"service:web": "passing", "queue": "critical"}
+
+
+async def test_they_wait_for_a_definition_that_is_invalid_but_not_for_one_that_is_gone(agent):
+    async with agent(WEB) as a:
+        await a.catalog.maintain("web")
+    async with agent(BROKEN) as a:
+        assert (dict(a.catalog.own), statuses(a)) == ({}, {})
+        await a.reload(WEB)
+        assert MAINTENANCE in statuses(a)
+    async with agent():
+        pass
+    async with agent(WEB) as a:
+        assert MAINTENANCE not in statuses(a)
+
+
+async def test_a_check_that_cannot_come_back_does_not_cost_the_service(agent, caplog):
+    def with_check(name, id):
+        return {"name": name, "check": {"id": id, "ttl": "1h", "status": "passing"}}
+
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
+        async with agent(WEB) as a:
+            for check in TTL(3600, id="own"), TTL(3600, id="of-db"), PID(process.pid, id="pid"):
+                await a.catalog.add_check(check, service_id="web")
+        async with agent(with_check("db", "of-db"), BROKEN) as a:
+            process.communicate()
+            await a.reload(with_check("db", "of-db"), with_check("web", "own"))
+            assert statuses(a) == {"own": "passing", "of-db": "passing"}
+    assert all(f"check {id} is left out" in caplog.text for id in ("of-db", "pid"))
+
+
+async def test_maintenance_begins_on_a_full_disk(agent, monkeypatch, caplog):
+    async with agent(WEB) as a:
+        monkeypatch.setattr(json, "dump", lambda *_: no_room())
+        await a.catalog.maintain("web")
+        assert MAINTENANCE in statuses(a)
+    [error] = [each.message for each in caplog.records if each.levelno == logging.ERROR]
+    assert "No space left" in error
+
+
+async def test_the_files_suit_earlier_releases_in_both_directions(agent, tmp_path):
+    async with agent() as a:
+        await a.catalog.register("web")
+        await a.catalog.maintain("web")
+    [file] = (tmp_path / "registrations").iterdir()
+    document = json.loads(file.read_text())
+    del document["Checks"][0]["Added"]
+    file.write_text(json.dumps(document))
+    for _ in range(2):
+        async with agent(WEB) as a:
+            assert MAINTENANCE in statuses(a)
+    # They would take any other check for one of the node, and so of all its services.
+    document = json.loads(file.read_text())
+    assert (document["Service"], document["Checks"]) == (None, [])

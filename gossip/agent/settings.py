@@ -424,6 +424,8 @@ def from_text(name: str, value: object) -> object:
     """
     if name in CAN_BE_OFF and (value is False or str(value).lower() == "off"):
         return None
+    if name in COMMA_LISTS and isinstance(value, list):
+        return [each.strip() or each if isinstance(each, str) else each for each in value]
     if not isinstance(value, str):
         return value
     if name == "event_handlers":

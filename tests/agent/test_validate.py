@@ -31,6 +31,8 @@ def validate(tmp_path):
         ({"retry_join": ["192.0.2.1"]}, "cannot join other machines"),
         ({"retry_join": ["consul.example"], "bind_addr": "127.0.0.1"}, "cannot join"),
         ({"enable_script_checks": True}, "HTTP is not served"),
+        ({"domain": "corp.example."}, "will refuse names under .corp.example"),
+        ({"alt_domain": "dc"}, "will refuse names under .dc"),
         ({"ports": {"http": -1, "https": 8501}}, "neither HTTP nor HTTPS"),
         (
             {"service": {"name": "web", "port": 80, "connect": SIDECAR}},
@@ -51,11 +53,19 @@ def test_a_file_that_cannot_do_its_job_is_not_called_faultless(validate, given, 
         {"retry_join": ["192.0.2.1"], "bind_addr": "192.0.2.2", "plaintext": True},
         {"acl_enforce_version_8": False},
         {"http": "off"},
+        {"domain": "Consul."},
     ],
 )
 def test_a_file_that_works_has_no_fault(validate, given) -> None:
     code, output = validate(given)
     assert (code, NO_FAULT in output) == (0, True), output
+
+
+@pytest.mark.parametrize("name", ["failover_services", "kubernetes_namespaces"])
+def test_blanks_around_the_names_of_a_list_are_stripped(tmp_path, name) -> None:
+    (tmp_path / "a.json").write_text(json.dumps({name: [" db", "cache\t"]}))
+    settings = load_settings({}, folders=[str(tmp_path)], environment={})
+    assert getattr(settings.agent, name) == ["db", "cache"]
 
 
 def test_null_in_meta_is_an_empty_string(tmp_path) -> None:

@@ -6,6 +6,7 @@ import difflib
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from gossip._util.text import printable
 from gossip.agent.config.diagnostics import Diagnostics
 from gossip.agent.config.files import ConfigFile
 from gossip.agent.config.service_definitions import KEYS as OF_DEFINITIONS
@@ -165,6 +166,10 @@ def translate_settings(
             if "http" in disabled:
                 text = "neither HTTP nor HTTPS is served: for HTTPS, give http and http_cert_file"
                 diagnostics.impair(f"{location}: {text}")
+            if key in ("domain", "alt_domain") and (zone := _other_zone(value)):
+                text = f"DNS answers only for .consul, and will refuse names under .{zone}"
+                diagnostics.impair(f"{location} does nothing here: {text}")
+                continue
             remedy = f": {meaningless[key]}" if meaningless[key] else ""
             diagnostics.warnings.append(f"{location} does nothing here{remedy}")
         elif key in names or key in ALL:
@@ -242,6 +247,12 @@ def _disabled_servers(key: str, value: object) -> list[str]:
     if key != "ports" or not isinstance(value, Mapping):
         return []
     return [name for name in ("http", "dns") if value.get(name) == -1]
+
+
+def _other_zone(domain: object) -> str:
+    """Returns the name of a DNS domain, or "" if it is the one that the agent serves."""
+    name = domain.strip(".") if isinstance(domain, str) else ""
+    return "" if name.lower() == "consul" else printable(name)
 
 
 def _hosts(seeds: object, location: str, diagnostics: Diagnostics) -> object:

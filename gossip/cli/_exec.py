@@ -19,7 +19,7 @@ async def run(argv: Sequence[str], started: Callable[[], object]) -> int:
     """Runs the program, forwards signals to it, and returns its exit code as a shell would."""
 
     def hand_on(number: signal.Signals) -> None:
-        is_typed = number in (signal.SIGINT, signal.SIGQUIT) and _has_terminal()
+        is_typed = number in (signal.SIGINT, signal.SIGQUIT) and has_terminal()
         if not is_typed:  # a terminal sends these signals to the program directly
             process.send_signal(number)
 
@@ -33,7 +33,7 @@ async def run(argv: Sequence[str], started: Callable[[], object]) -> int:
     return code if code >= 0 else 128 - code
 
 
-def _has_terminal() -> bool:
+def has_terminal() -> bool:
     """Whether this process is in the foreground of a terminal."""
     with suppress(OSError), open("/dev/tty", "rb") as terminal:
         return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()

@@ -7,6 +7,7 @@ import json
 import logging
 import os
 import shutil
+import signal
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from typing import Any
@@ -16,6 +17,7 @@ import click
 
 from gossip.agent.logs import log_to_stderr
 from gossip.cli import _http_options
+from gossip.cli._exec import has_terminal
 from gossip.cli._output import NoAgent
 from gossip.cli._signals import on_signal
 from gossip.mesh import AgentError
@@ -152,10 +154,16 @@ def _result(kind: str, response: AgentResponse) -> Any:
 
 
 async def _run_handler(handler: Sequence[str], result: object, index: str) -> None:
-    """Runs the handler to its end, and logs a failure. Terminates the handler if cancelled."""
+    """Runs the handler to its end, and logs a failure. If cancelled, terminates the handler and
+    its children."""
+    # Only the foreground process group can ask for a password, and Ctrl-C reaches all of it.
+    has_own_group = not has_terminal()
     try:
         process = await asyncio.create_subprocess_exec(
-            *handler, stdin=asyncio.subprocess.PIPE, env={**os.environ, "CONSUL_INDEX": index}
+            *handler,
+            stdin=asyncio.subprocess.PIPE,
+            env={**os.environ, "CONSUL_INDEX": index},
+            start_new_session=has_own_group,
         )
     except OSError as error:  # a deploy may be replacing the file
         _log.error("%s cannot be run: %s", handler[0], error.strerror)
@@ -164,7 +172,7 @@ async def _run_handler(handler: Sequence[str], result: object, index: str) -> No
         await process.communicate(json.dumps(result).encode() + b"\n")
     except asyncio.CancelledError:
         with suppress(ProcessLookupError):
-            process.terminate()
+            (os.killpg if has_own_group else os.kill)(process.pid, signal.SIGTERM)
         await process.wait()
         raise
     if process.returncode:

@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
+import signal
 from base64 import b64decode
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 
 import pytest
 from click.testing import CliRunner
 
 from gossip.cli.main import main
-from gossip.cli.watch import _changes
+from gossip.cli.watch import _changes, _run_handler
 from gossip.mesh.agent_client import AgentResponse
 from gossip.servers.http import Server
 from tests.support.agent_process import PATIENCE, PROGRAM
 from tests.support.catalog_nodes import services
 from tests.support.http_client import ask, server
-from tests.support.waiting import nothing_happens
+from tests.support.waiting import nothing_happens, until
 
 pytestmark = pytest.mark.sockets
 
@@ -81,6 +83,30 @@ async def test_a_handler_that_fails_still_sees_each_change_and_a_new_agent() -> 
             _, errors = await process.communicate()
             await a.close()
     assert (process.returncode, b"sh failed with exit code 7" in errors) == (0, True)
+
+
+async def test_a_stop_also_ends_the_children_of_a_running_handler(tmp_path, monkeypatch) -> None:
+    def is_at_its_end():
+        with suppress(BlockingIOError):
+            return os.read(pipe, 1) == b""
+
+    monkeypatch.setattr("gossip.cli.watch.has_terminal", lambda: False)
+    monkeypatch.chdir(tmp_path)
+    os.mkfifo("pipe")
+    pipe, pid = os.open("pipe", os.O_RDONLY | os.O_NONBLOCK), tmp_path / "pid"
+    script = "exec 3>pipe; sleep 600 <&- & echo $! >new; mv new pid; wait"
+    handler = asyncio.create_task(_run_handler(["sh", "-c", script], None, "1"))
+    await until(pid.exists)
+    try:
+        assert not is_at_its_end()
+        handler.cancel()
+        await until(is_at_its_end)  # no process has the pipe open any longer
+    except BaseException:
+        os.kill(int(pid.read_text()), signal.SIGKILL)
+        raise
+    finally:
+        os.close(pipe)
+        await asyncio.wait([handler])
 
 
 async def test_new_indexes_alone_do_not_run_the_handler() -> None:

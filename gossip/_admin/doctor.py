@@ -16,6 +16,7 @@ CODES = (
     *("advertise", "mtu", "clock", "buffer", "late", "keys", "files", "disk", "key-file", "cert"),
 )
 APP_FAILURES = "blocked", "owner", "job", "overload", "store"
+APP_WARNINGS = "handover", "job-error", "limit", "no-store", "user"
 _DISK_FULL = "disk is full", "No space left"  # for SQLite, and in PostgreSQL's words
 CLOCK_WARNS, CLOCK_FAILS = 5.0, 3600.0
 LATE_TIMES, HEALTH_WARNS = 3, 3
@@ -151,8 +152,9 @@ def member_findings(checkup: Checkup) -> Iterator[Finding]:
             yield Finding("members", problem.text + hint)
 
 
-def problem_findings(checkup: Checkup) -> Iterator[Finding]:
-    """Converts the problems that the node has recorded into findings."""
+def problem_findings(checkup: Checkup, *, is_agent: bool = True) -> Iterator[Finding]:
+    """Converts the problems that the node has recorded into findings. Only agents have flags."""
+    program, name = ("agent", "--name") if is_agent else ("workers", "name")
     # Report a bad health score only if some member is reachable. Otherwise the peers or the network
     # are the cause, not this node.
     late = checkup.health >= HEALTH_WARNS and any(path.udp or path.tcp for path in checkup.paths)
@@ -163,7 +165,7 @@ def problem_findings(checkup: Checkup) -> Iterator[Finding]:
         elif problem.code == "over":
             yield Finding(problem.where, problem.text, level="OVER")
         elif problem.code == "name":
-            yield Finding("name", f"{problem.where}: {problem.text}; give one another --name")
+            yield Finding("name", f"{problem.where}: {problem.text}; give one another {name}")
         elif problem.code == "keys" and problem.where:
             yield Finding("keys", problem.text)
         elif problem.code == "keys":
@@ -192,14 +194,14 @@ def problem_findings(checkup: Checkup) -> Iterator[Finding]:
             yield Finding("store", f"{problem.text}; free some space, and the workers will go on")
         elif problem.code in ("topics", "task", "wan", "kubernetes", *APP_FAILURES):
             yield Finding(problem.code, problem.text)
-        elif problem.code in ("wan-calls", "dc-name", "rpc-key", "handover", "user"):
+        elif problem.code in ("wan-calls", "dc-name", "rpc-key", *APP_WARNINGS):
             yield Finding(problem.code, problem.text, level="WARN")
         elif problem.code == "seeds":
             yield Finding("seeds", f"{problem.text}; test a seed with gossip doctor --seed HOST")
         elif problem.code in ("tcp", "udp") and problem.where not in probed:
             yield Finding(f"{problem.code}-out", problem.text)
         elif problem.code == "buffer":
-            line = "sysctl -w net.core.rmem_max=4194304   # and start the agent again"
+            line = f"sysctl -w net.core.rmem_max=4194304   # and start the {program} again"
             yield Finding("buffer", problem.text, checkup.name, line, "WARN")
         elif problem.code == "late" and problem.times >= LATE_TIMES:
             late = False

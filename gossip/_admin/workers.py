@@ -4,17 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from statistics import median
+from typing import NamedTuple
 
 from gossip._admin import limits
+from gossip._io.limits import DEPLOY_SECONDS
 from gossip._link.channel import announces
 from gossip._runtime.diagnostics import remote_probe
-from gossip._runtime.diagnostics.report_request import Report
+from gossip._runtime.diagnostics.report_request import Fields, Report, number
 from gossip._serf.tags import CHANNELS, internal_tags
+from gossip._util.text import listed
 from gossip.errors import RequestError
 from gossip.evidence import Problem
 from gossip.members import Member
+
+JOB_CODES = "job", "job-error"
+"""The problems that all workers report alike."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,12 +32,14 @@ class Worker:
         report: None if the request has failed, or if the member's release has no reports.
         error: why the request has failed.
         pid: that of a worker without a report, if the caller has found it on its machine.
+        ahead: how many seconds its wall clock is ahead of the caller's, if its report says.
     """
 
     member: Member
     report: Report | None = None
     error: str = ""
     pid: int | None = None
+    ahead: float | None = None
 
     @property
     def is_blocked(self) -> bool:
@@ -69,10 +78,16 @@ async def ask_workers(
             async with places:
                 if not await remote_probe.can_report(member, keys, label, seconds):
                     return Worker(member)
+                asked = time.time()
                 report = await remote_probe.report_at(member.address, keys, label, seconds, key)
         except RequestError as error:
             return Worker(member, error=str(error) or "it sends no report")
-        return Worker(member, report)
+        if report.clock is None:
+            return Worker(member, report)
+        # It has read its clock at some moment of the request, so a slow answer is no difference.
+        return Worker(
+            member, report, ahead=report.clock - median([asked, report.clock, time.time()])
+        )
 
     workers = await asyncio.gather(*map(ask, members))
     apps = (app for each in workers if each.report for app in each.report.apps.values())
@@ -83,9 +98,15 @@ async def ask_workers(
     return workers + [each for each in others if each.is_blocked]
 
 
-def job_problems(workers: Iterable[Worker]) -> list[Problem]:
-    """One problem for each late job. All workers report it, but only one knows the cause: that in
-    which it still runs, or else its owner."""
+def shared_problems(workers: Sequence[Worker]) -> list[Problem]:
+    """The problems that belong to an app as a whole, and not to one of its workers."""
+    reports = {each.member.name: each.report for each in workers if each.report}
+    return [*_job_problems(workers), *_limit_problems(reports)]
+
+
+def _job_problems(workers: Iterable[Worker]) -> list[Problem]:
+    """One problem for each late or failing job. All workers report it, but only one knows the
+    cause: that in which it still runs, or else its owner."""
 
     def knowledge(found: tuple[Worker, Problem]) -> tuple[bool, bool, float]:
         worker, problem = found
@@ -94,14 +115,57 @@ def job_problems(workers: Iterable[Worker]) -> list[Problem]:
         job = apps[app].declared.get("job", {}).get(name, {}) if app in apps else {}
         return bool(job.get("running")), job.get("owner") == worker.member.name, problem.at
 
-    found = ((it, each) for it in workers for each in it.problems if each.code == "job")
-    return [*{each.where: each for _, each in sorted(found, key=knowledge)}.values()]
+    found = ((it, each) for it in workers for each in it.problems if each.code in JOB_CODES)
+    return [*{(each.code, each.where): each for _, each in sorted(found, key=knowledge)}.values()]
 
 
 def app_problems(workers: Sequence[Worker]) -> Iterator[Problem]:
     """The problems of apps, for an agent to report beside its own. Each names its worker."""
     for worker in workers:
         for each in worker.problems:
-            if each.code in ("blocked", "owner", "handover", "overload", "store"):
+            if each.code in ("blocked", "owner", "handover", "overload", "store", "no-store"):
                 yield replace(each, text=f"{worker.member.name}: {each.text}")
-    yield from job_problems(workers)
+    yield from shared_problems(workers)
+
+
+# Limits that differ between workers.
+
+
+class Rate(NamedTuple):
+    """One rate of a limit, and the workers that declare it."""
+
+    limit: float
+    per: float
+    workers: list[str]
+
+    def __str__(self) -> str:
+        return f"{self.limit} per {self.per:.10g} s at {listed(self.workers)}"
+
+
+def rates_of(by_worker: Mapping[str, Fields]) -> list[Rate]:
+    """Groups the workers by the rate that they report for one limit."""
+    groups: dict[tuple[float, float], list[str]] = {}
+    for worker, fields in by_worker.items():
+        limit, per = number(fields.get("limit")), number(fields.get("per"))
+        if limit is not None and per is not None:
+            groups.setdefault((limit, per), []).append(worker)
+    return [Rate(*rate, workers) for rate, workers in sorted(groups.items())]
+
+
+def _limit_problems(reports: Mapping[str, Report]) -> Iterator[Problem]:
+    """Yields one problem for each limit that has had several rates for longer than a deploy takes.
+    `reports` are by worker."""
+    declared: dict[tuple[str, str], dict[str, Fields]] = {}
+    for worker, report in reports.items():
+        for app, described in report.apps.items():
+            for name, fields in described.declared.get("limit", {}).items():
+                declared.setdefault((app, name), {})[worker] = fields
+    for (app, name), by_worker in sorted(declared.items()):
+        old = {it for it in by_worker if reports[it].apps[app].uptime > DEPLOY_SECONDS}
+        rates = rates_of(by_worker)
+        if sum(not old.isdisjoint(each.workers) for each in rates) > 1:
+            text = (
+                f"app {app} limit {name} is {' but '.join(map(str, rates))}: each worker enforces "
+                "its own rate, so compare their settings, or finish the deploy"
+            )
+            yield Problem(time.time(), "limit", f"{app}/{name}", text)

@@ -157,6 +157,9 @@ PROBLEMS_MAX: Final = 64
 PROBLEM_SECONDS: Final = 3600.0
 """How many problems are kept for `gossip doctor`, and for how long after they were noticed."""
 
+DEPLOY_SECONDS: Final = 600.0
+"""How long workers may differ in their settings, as in a rolling deploy, before it is a problem."""
+
 UDP_RECHECK_SECONDS: Final = 10.0
 """How often a member that UDP does not reach is pinged, to see whether that problem has ended."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 
 _UNITS = {"h": 3600.0, "ms": 1e-3, "us": 1e-6, "ns": 1e-9, "m": 60.0, "s": 1.0}  # `ms` before `m`
 _UNITS |= dict.fromkeys(("\u00b5s", "\u03bcs"), 1e-6)  # the micro sign, and the Greek letter
@@ -47,6 +48,11 @@ def one_line(text: str) -> str:
     """Joins a multi-line error or warning into one line."""
     lines = [line.strip() for line in text.splitlines()]
     return printable("; ".join(line for line in lines if line).replace(":; ", ": "))
+
+
+def listed(names: Collection[str], most: int = 5) -> str:
+    """Returns the first names in sorted order, with commas between them."""
+    return ", ".join(sorted(names)[:most]) + (" ..." if len(names) > most else "")
 
 
 def counted(number: int, what: str) -> str:

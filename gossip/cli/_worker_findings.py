@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
+from statistics import median_high, median_low
 
-from gossip._admin.doctor import Finding, problem_findings
+from gossip._admin.doctor import CLOCK_WARNS, Finding, clock_finding, problem_findings
 from gossip._admin.pool_problems import RESOLVED_AFTER_SECONDS
 from gossip._admin.reports import Checkup
-from gossip._admin.workers import Worker, job_problems
-from gossip._util.text import printable
+from gossip._admin.workers import JOB_CODES, Worker, shared_problems
+from gossip._util.text import listed, printable
 from gossip.evidence import Problem
 from gossip.members import Member
-
-NAMED_MAX = 5
 
 _MAY_BE_OVER = "key", "label", "kind", "name"
 """A node keeps these problems for an hour, and only an agent checks whether they still exist."""
@@ -33,7 +32,7 @@ def reported_findings(
 
     def is_news(problem: Problem) -> bool:
         is_known = problem.code == "tcp" and problem.where in unreachable
-        return problem.code != "job" and not is_known and wanted(problem)
+        return problem.code not in JOB_CODES and not is_known and wanted(problem)
 
     reporters: dict[Finding, list[str]] = {}
     # Blocked workers come first, because they cause problems in the others.
@@ -46,9 +45,31 @@ def reported_findings(
     ]
     # Waiting keys and late jobs come last, because most other faults also cause them.
     found.sort(key=lambda each: each.code == "owner")
-    return found + [
-        Finding("job", printable(it.text)) for it in job_problems(workers) if wanted(it)
+    shared = [
+        Finding(it.code, printable(it.text), level="FAIL" if it.code == "job" else "WARN")
+        for it in filter(wanted, shared_problems(workers))
     ]
+    return [*_clock_findings(workers), *found, *shared]
+
+
+def _clock_findings(workers: Sequence[Worker]) -> Iterator[Finding]:
+    """One warning for each machine whose clock differs from that of most machines."""
+    machines: dict[str, dict[str, float]] = {}
+    for each in workers:
+        if each.ahead is not None:
+            machines.setdefault(each.member.address.host, {})[each.member.name] = each.ahead
+    clocks = [_typical(each.values()) for each in machines.values()]
+    right = _typical(clocks) if len(clocks) > 1 else 0.0
+    for host, by_worker in machines.items():
+        wrong = {it: ahead for it, ahead in by_worker.items() if abs(ahead - right) >= CLOCK_WARNS}
+        if wrong:
+            finding = clock_finding(printable(listed(wrong)), _typical(wrong.values()) - right)
+            yield replace(finding, at=host, level="WARN")
+
+
+def _typical(ahead: Collection[float]) -> float:
+    """The median. In a tie, the clock that is nearer to this machine's wins."""
+    return min(median_low(ahead), median_high(ahead), key=abs)
 
 
 def _findings_of(member: Member, problems: Iterable[Problem]) -> list[Finding]:
@@ -57,14 +78,10 @@ def _findings_of(member: Member, problems: Iterable[Problem]) -> list[Finding]:
     checkup = Checkup(member.name, member.address, True, 0, 0, (), current)
     return [
         replace(each, level="WARN") if each.code in _MAY_BE_OVER else each
-        for each in problem_findings(checkup)
+        for each in problem_findings(checkup, is_agent=False)
     ]
 
 
 def unconnected_text(names: Sequence[str]) -> str:
     """Continues the finding for a TCP port, with the members that do not reach it either."""
     return f"; it has no connection with {listed(names)} either" if names else ""
-
-
-def listed(names: Sequence[str]) -> str:
-    return ", ".join(sorted(names)[:NAMED_MAX]) + (" ..." if len(names) > NAMED_MAX else "")

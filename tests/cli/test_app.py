@@ -5,7 +5,9 @@ import json
 import os
 import socket
 import threading
+import time
 from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -13,11 +15,13 @@ import pytest
 from click.testing import CliRunner
 
 import gossip
-from gossip._admin.doctor import Finding
-from gossip._admin.workers import Worker, ask_workers, runs_app
+from gossip._admin.doctor import Finding, problem_findings
+from gossip._admin.reports import Checkup
+from gossip._admin.workers import Worker, app_problems, ask_workers, runs_app
 from gossip._runtime.diagnostics import remote_probe, report_request
 from gossip._version import version
 from gossip.cli._output import Output
+from gossip.cli._worker_findings import reported_findings
 from gossip.cli.app.summary import summarize
 from gossip.cli.app.text import print_app
 from gossip.cli.doctor import without_agent
@@ -303,9 +307,10 @@ async def test_a_report_leaves_out_the_reasons_that_may_quote_a_value(bind, text
     assert [it.text for it in report.problems if it.code == "handover"] == [f"app shop {shown}"]
 
 
-def reporting(name, *problems, declared=None, unconnected=()):
+def reporting(name, *problems, declared=None, unconnected=(), **fields):
     """A worker of the app `shop`. Each problem is a time, a code, a place and a text."""
     app = report_request.AppReport("serving", [*unconnected], [], declared or {}, {})
+    app = replace(app, **fields)
     found = [gossip.Problem(*each) for each in problems]
     report = report_request.Report("web-1", 7, "0.5.0", found, {}, {"shop": app})
     return Worker(gossip.Member(name, gossip.Address("10.0.0.5", 7946)), report)
@@ -320,6 +325,96 @@ def test_a_late_job_is_explained_by_the_worker_that_runs_or_owns_it(running, exp
     pool = [worker("former", 1, running), worker("owner", 2), worker("other", 3)]
     [app] = summarize(pool, None, None)
     assert _findings(app) == [("job", expected)]
+
+
+def all_findings(pool):
+    """The findings of `gossip app`, which must be those of `doctor` without and with an agent."""
+    [app] = summarize(pool, None, None)
+    checkup = Checkup("agent", pool[0].member.address, True, 0, 0, (), (*app_problems(pool),))
+    for found in reported_findings(pool, ()), problem_findings(checkup):
+        assert {*found} == {Finding(**each) for each in app["findings"]}
+    return [(each["level"], each["code"], each["text"]) for each in app["findings"]]
+
+
+def printed(pool, capsys):
+    print_app(summarize(pool, None, None)[0], Output())
+    return capsys.readouterr().out
+
+
+def test_a_job_that_raises_and_a_missing_store_are_warnings_and_hide_no_late_job():
+    raises, late = (1, "job-error", "shop/mail", "raises"), (1, "job", "shop/mail", "is late")
+    pool = [reporting("a", (1, "no-store", "shop/", "b has none"), late, raises)]
+    assert all_findings([*pool, reporting("b", late, raises)]) == [
+        ("FAIL", "job", "is late"),
+        ("WARN", "no-store", "a: b has none"),
+        ("WARN", "job-error", "raises"),
+    ]
+
+
+def test_limits_that_differ_are_shown_at_once_and_are_a_warning_after_a_deploy(capsys):
+    def worker(name, limit, per, uptime):
+        declared = {"limit": {"logins": {"limit": limit, "per": per}}}
+        return reporting(name, declared=declared, uptime=uptime)
+
+    old = [worker("a", 5, 3600.0, 9000), worker("b", 5, 3600.0, 1)]
+    rates = "limit logins is 5 per 3600 s at a, b but 50 per 60 s at c"
+    deploy, alike = [*old, worker("c", 50, 60.0, 300)], [*old, worker("c", 5, 3600.0, 900)]
+    assert all_findings(deploy) == all_findings(alike) == []
+    text = printed(deploy, capsys)
+    assert (f"The {rates}\n" in text, "5 per 3600 s or 50 per 60 s" in text) == (True, True)
+    [(level, code, text)] = all_findings([*old, worker("c", 50, 60.0, 900)])
+    assert (level, code, rates in text) == ("WARN", "limit", True)
+    assert "The limit" not in printed(alike, capsys)
+
+
+def test_the_serving_workers_that_lack_a_function_or_the_store_are_named(capsys):
+    a = reporting("a", declared={"function": {"add": {}}}, store={"id": "1"})
+    text = printed([a, reporting("b"), reporting("c", phase="client")], capsys)
+    assert text.endswith("\nThe function add is not declared at b\nThere is no store at b\n")
+    assert "no store" not in printed([reporting("a"), reporting("b")], capsys)
+
+
+@pytest.mark.parametrize(
+    ("machines", "expected"),
+    [
+        ([[0, 0], [4.9], [None]], []),
+        ([[0, 0, 600]], ["0.2 is 600 s ahead"]),
+        ([[0], [-7200, -7200, -7200]], ["1.0, 1.1, 1.2 is 7200 s behind"]),
+        ([[0, 0, 0], [60], [60]], ["0.0, 0.1, 0.2 is 60 s behind"]),
+    ],
+    ids=["right", "one-worker", "tie", "this-machine"],
+)
+def test_the_clock_that_differs_from_most_machines_is_a_warning(machines, expected):
+    pool = [
+        Worker(gossip.Member(f"{host}.{it}", gossip.Address(f"10.0.0.{host}", it)), ahead=ahead)
+        for host, clocks in enumerate(machines)
+        for it, ahead in enumerate(clocks)
+    ]
+    found = [(each.level, each.text) for each in reported_findings(pool, ())]
+    assert found == [("WARN", f"the clock of {each}") for each in expected]
+
+
+async def test_both_commands_name_a_wrong_clock_and_succeed(bind, monkeypatch):
+    async with workers(bind, "a"):
+        monkeypatch.setattr(report_request, "time", SimpleNamespace(time=lambda: time.time() + 7e3))
+        for done in await run("doctor"), await run("app", *PATIENT):
+            assert (done.exit_code, "WARN clock     the clock of a is " in done.stdout) == (0, True)
+
+
+async def test_a_slow_answer_is_no_wrong_clock(monkeypatch):
+    worker, moments = reporting("a"), iter([100.0, 160.0])
+    monkeypatch.setattr("gossip._admin.workers.time", SimpleNamespace(time=lambda: next(moments)))
+    monkeypatch.setattr(remote_probe, "can_report", AsyncMock(return_value=True))
+    report = replace(worker.report, clock=101.0)
+    monkeypatch.setattr(remote_probe, "report_at", AsyncMock(return_value=report))
+    assert [each.ahead for each in await ask_workers([worker.member], (), "")] == [0]
+
+
+def test_workers_get_no_advice_for_agents():
+    problems = (time.time(), "name", "a", "two have this name"), (1, "buffer", "", "it overflowed")
+    name, buffer = reported_findings([reporting("a", *problems)], ())
+    assert name.text.endswith("give one another name")
+    assert buffer.line.endswith("start the workers again")
 
 
 def test_a_closed_port_is_one_finding_and_comes_before_its_effects(monkeypatch, capsys):

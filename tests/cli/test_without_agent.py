@@ -164,6 +164,15 @@ async def test_doctor_reports_the_problems_of_the_workers_once(bind):
     assert seed in finding["text"]
 
 
+async def test_doctor_lists_what_it_could_not_check(bind):
+    agent_only = "udp-in tcp-in advertise keys files disk key-file cert"
+    async with serf_node("a", bind=bind):
+        assert f"\n?    {agent_only}: not checked without an agent" in (await run("doctor")).stdout
+    async with gossip.Memberlist("a", bind=bind):  # it sends no report
+        found = json.loads((await run("doctor", "--format=json")).stdout)
+    assert " ".join(found["unchecked"]) == f"kind name buffer late clock {agent_only}"
+
+
 async def test_doctor_does_not_ask_a_member_that_cannot_report_problems(bind):
     async with gossip.Memberlist("a", bind=bind) as a:
         messages = a.events(gossip.MessageReceived)

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import socket
+import time
 from collections.abc import Iterable, Mapping
 from dataclasses import astuple, dataclass, replace
 from functools import cache
@@ -40,6 +41,7 @@ class AppReport:
         failed: the members that ran the app, and have failed last.
         declared: the metrics and the description of each declaration, by kind and name.
         store: the state of the store; empty without one.
+        uptime: for how many seconds the node has run the app; 0 from 0.5.0, which does not say.
     """
 
     phase: str
@@ -47,11 +49,13 @@ class AppReport:
     failed: list[Member]
     declared: dict[str, dict[str, Fields]]
     store: Fields
+    uptime: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What a node says about itself. `stats` is `Stats.as_dict()`."""
+    """What a node says about itself. `stats` is `Stats.as_dict()`. `clock` is its Unix time; None
+    from 0.5.0."""
 
     host: str
     pid: int
@@ -59,6 +63,7 @@ class Report:
     problems: list[Problem]
     stats: Fields
     apps: dict[str, AppReport]
+    clock: float | None = None
 
 
 def encode_request(key: str | None) -> bytes:
@@ -77,7 +82,8 @@ def requested_key(data: bytes) -> str | None:
 def encode_response(problems: Iterable[Problem], described: Mapping[str, object]) -> bytes:
     process = {"host": socket.gethostname(), "pid": os.getpid(), "release": _release()}
     rows = [astuple(_without_values(each)) for each in problems]
-    return MARK + json.dumps({**process, "problems": rows, **described}, default=str).encode()
+    report = {**process, "clock": time.time(), "problems": rows, **described}
+    return MARK + json.dumps(report, default=str).encode()
 
 
 def _without_values(problem: Problem) -> Problem:
@@ -101,7 +107,8 @@ def decode_response(data: bytes) -> Report:
             for name, app in _checked(report["apps"], dict).items()
         }
         host, release = str(report["host"]), str(report["release"])
-        return Report(host, int(report["pid"]), release, problems, stats, apps)
+        clock = number(report.get("clock"))
+        return Report(host, int(report["pid"]), release, problems, stats, apps, clock)
     except (TypeError, KeyError, OverflowError, RecursionError) as error:
         raise ValueError(repr(error)) from None
 
@@ -117,7 +124,13 @@ def _app(app: Fields, metrics: object) -> AppReport:
         Member(str(name), Address.parse(str(address)), bytes.fromhex(meta), Status.FAILED)
         for name, address, meta, *_ in app["failed"]
     ]
-    return AppReport(str(app["phase"]), unconnected, failed, declared, _checked(app["store"], dict))
+    store, uptime = _checked(app["store"], dict), number(app.get("uptime")) or 0.0
+    return AppReport(str(app["phase"]), unconnected, failed, declared, store, uptime)
+
+
+def number(value: Any) -> float | None:
+    """Returns a field of a report if it is a number of a sensible size."""
+    return value if isinstance(value, int | float) and abs(value) < 1 << 64 else None
 
 
 def _checked(value: object, kind: type[T]) -> T:

@@ -9,18 +9,18 @@ import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from shlex import quote
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
 from gossip._admin.doctor import LEVELS, Finding
-from gossip._admin.workers import Worker, runs_app
-from gossip._runtime.diagnostics.report_request import AppReport, Fields
+from gossip._admin.workers import Worker, rates_of, runs_app
+from gossip._runtime.diagnostics.report_request import AppReport, Fields, number
 from gossip.cli._worker_findings import reported_findings, unconnected_text
 from gossip.evidence import Problem
 
 ByWorker: TypeAlias = Mapping[str, Fields]
 """What each worker reports of one declaration."""
 
-_APP_CODES = "job", "overload", "owner"
+_APP_CODES = "job", "job-error", "limit", "no-store", "overload", "owner"
 """The problems whose `where` begins with the name of an app and a slash."""
 
 _NODE_CODES = "blocked", "store", "tcp", "udp", "seeds", "user"
@@ -63,15 +63,21 @@ def _app(name: str | None, workers: Sequence[Worker], key: str | None) -> Fields
     def each_of(kind: str, combine: Callable[[ByWorker], Fields]) -> list[Fields]:
         return [{"name": it, **combine(by)} for it, by in sorted(declared.get(kind, {}).items())]
 
+    serving = [worker for worker, report in reports.items() if report.phase != "client"]
+
+    def function(by: ByWorker) -> Fields:
+        return _function(by) | {"missing_at": [each for each in serving if each not in by]}
+
     summary = {
         "name": name,
         "workers": [_worker(each, name, hosts) for each in workers],
-        "functions": each_of("function", _function),
+        "functions": each_of("function", function),
         "caches": each_of("cache", _cache),
         "limits": each_of("limit", _limit),
         "jobs": each_of("job", _job),
         "presence": each_of("presence", _presence),
         "stores": _stores(reports),
+        "without_store": [each for each in serving if not reports[each].store],
         "findings": [each.as_dict() for each in _findings(name, workers, reports)],
     }
     if key is None:
@@ -104,7 +110,7 @@ def _worker(worker: Worker, name: str | None, hosts: Mapping[str, str]) -> Field
         "entries": _sum(functions, "entries"),
         "running": _sum(functions, "running"),
         "waiting": _sum(functions, "waiting"),
-        "loop_lag_seconds": _number(report.stats.get("loop_lag_seconds")),
+        "loop_lag_seconds": number(report.stats.get("loop_lag_seconds")),
         "unconnected": app.unconnected,
     }
 
@@ -133,7 +139,8 @@ def _cache(by: ByWorker) -> Fields:
 
 def _limit(by: ByWorker) -> Fields:
     settings = {"limit": _highest(by, "limit"), "per": _highest(by, "per")}
-    return settings | _totals(by, "allowed", "refused", "unsure")
+    rates = [each._asdict() for each in rates_of(by)]
+    return {**settings, "rates": rates, **_totals(by, "allowed", "refused", "unsure")}
 
 
 def _presence(by: ByWorker) -> Fields:
@@ -163,7 +170,7 @@ def _key(by: ByWorker) -> Fields:
         row["owner"] = owner = _agreed(by, "owner")
         known = by.get(owner or "", {})
         row |= {it: known[it] for it in ("waits_for", "has_entry") if it in known}
-        row |= {it: _number(known[it]) for it in ("remaining", "retry_after") if it in known}
+        row |= {it: number(known[it]) for it in ("remaining", "retry_after") if it in known}
         row["other_owners"] = {
             worker: each["owner"]
             for worker, each in by.items()
@@ -217,12 +224,8 @@ def _findings(
 # Fields.
 
 
-def _number(value: Any) -> float | None:
-    return value if isinstance(value, int | float) and abs(value) < 1 << 64 else None
-
-
 def _numbers(rows: Iterable[Fields], field: str) -> list[float]:
-    return [found for each in rows if (found := _number(each.get(field))) is not None]
+    return [found for each in rows if (found := number(each.get(field))) is not None]
 
 
 def _sum(by: ByWorker, field: str) -> float:
@@ -238,7 +241,7 @@ def _totals(by: ByWorker, *names: str) -> dict[str, float]:
 
 
 def _times(by: ByWorker, field: str) -> dict[str, float]:
-    times = {worker: _number(each.get(field)) or 0 for worker, each in by.items()}
+    times = {worker: number(each.get(field)) or 0 for worker, each in by.items()}
     return {worker: time for worker, time in times.items() if 0 < time < _TIME_MAX}
 
 

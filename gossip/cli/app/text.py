@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from gossip._util.text import counted
+from gossip._admin.workers import Rate
+from gossip._util.text import counted, listed
 from gossip.cli._output import Output
 from gossip.cli._rpc_client import duration
-from gossip.cli._worker_findings import listed
 
 Row: TypeAlias = Mapping[str, Any]
 Columns: TypeAlias = Mapping[str, str | Callable[[Row], object]]
@@ -31,6 +31,10 @@ def print_app(app: Row, out: Output) -> None:
         out.line("")
         out.line(f"key {app['key']!r}" + ("" if app["owners"] else " has no owner in this app"))
         _table(out, _OWNERS, app["owners"], gap=False)
+    if differences := [*_differences(app)]:
+        out.line("")
+    for text in differences:
+        out.line(text)
     for status, which in _UNREPORTED.items():
         if names := [each["name"] for each in app["workers"] if each["status"] == status]:
             out.line("")
@@ -39,6 +43,18 @@ def print_app(app: Row, out: Output) -> None:
         out.line("")
     for each in app["findings"]:
         out.finding(each["level"], each["code"], each["text"])
+
+
+def _differences(app: Row) -> Iterator[str]:
+    """These are no findings, because workers differ in every deploy."""
+    for each in app["functions"]:
+        if each["missing_at"]:
+            yield f"The function {each['name']} is not declared at {listed(each['missing_at'])}"
+    for each in app["limits"]:
+        if len(rates := [str(Rate(**rate)) for rate in each["rates"]]) > 1:
+            yield f"The limit {each['name']} is {' but '.join(rates)}"
+    if app["stores"] and app["without_store"]:
+        yield f"There is no store at {listed(app['without_store'])}"
 
 
 def _table(out: Output, columns: Columns, rows: Sequence[Row], gap: bool = True) -> None:
@@ -95,9 +111,8 @@ def _since(moment: float) -> str:
 
 
 def _rate(limit: Row) -> str | None:
-    if limit["limit"] is None or limit["per"] is None:
-        return None
-    return f"{limit['limit']} per {limit['per']:.10g} s for each key"
+    rates = " or ".join(f"{each['limit']} per {each['per']:.10g} s" for each in limit["rates"])
+    return f"{rates} for each key" if rates else None
 
 
 def _key_state(row: Row) -> str:

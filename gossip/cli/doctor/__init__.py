@@ -44,7 +44,8 @@ def command(
     """Check a node, its network paths and the apps of its pool; exit 1 if something is wrong.
 
     Of apps, it reports a blocked worker, a key that cannot move, a late job, an overloaded function
-    and a failing store. `gossip app` shows their numbers.
+    and a failing store. It warns of a job that keeps raising, and of workers that differ in their
+    store or limits. `gossip app` shows their numbers.
 
     NODE... checks only the paths to these members. Each fault has a code. Below a blocked path,
     doctor prints the nftables command that lets the packets pass, and where to run it.
@@ -58,6 +59,8 @@ def command(
     async def work(client: Client) -> Checkup:
         return await client.examine(*nodes)
 
+    left_out: Sequence[str] = ()
+    fields: dict[str, object]
     if seed is not None:
         address, findings = run_on_seed(seed, key_file, label, examine)
         codes = checks_run(findings)
@@ -67,7 +70,9 @@ def command(
         check_names(nodes, (each.name for each in alive))
         findings, codes = asyncio.run(without_agent.examine(found, alive))
         head = f"the pool of {found.address}, {counted(len(alive), 'path')}"
-        fields = {"seed": str(found.address)}
+        left_out = without_agent.AGENT_ONLY
+        unchecked = [*(code for code, checked in codes.items() if not checked), *left_out]
+        fields = {"seed": str(found.address), "unchecked": unchecked}
     else:
         check_names(nodes, (path.name for path in found.paths))
         findings, missing = list(diagnose(found)), unchecked_codes(found)
@@ -79,6 +84,8 @@ def command(
     else:
         out.line(f"{head}, {time.monotonic() - begun:.1f} s")
         report(findings, codes, out)
+        if left_out:
+            out.verdict("?", f"{' '.join(left_out)}: not checked without an agent")
         out.summary(summary(findings))
     if any(each.level == "FAIL" for each in findings):
         context.exit(1)

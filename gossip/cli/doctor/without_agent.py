@@ -12,12 +12,20 @@ from dataclasses import replace
 from shlex import quote
 
 from gossip._admin import limits
-from gossip._admin.doctor import LEVELS, Finding
+from gossip._admin.doctor import CODES, LEVELS, Finding
 from gossip._admin.workers import Worker, ask_workers, runs_app
+from gossip._util.text import listed
 from gossip.cli._agentless_fallback import LocalPool
-from gossip.cli._worker_findings import listed, reported_findings, unconnected_text
+from gossip.cli._worker_findings import reported_findings, unconnected_text
 from gossip.cli.doctor import seed
 from gossip.members import Member, port_range
+
+_REPORTED = "kind", "name", "buffer", "late"
+
+AGENT_ONLY = tuple(
+    each for each in CODES if each not in ("members", "clock", *seed.CODES, *_REPORTED)
+)
+"""The checks that only an agent makes."""
 
 
 def live_members(pool: LocalPool, names: Sequence[str] = ()) -> list[Member]:
@@ -53,6 +61,9 @@ async def examine(
             found.append(replace(each, text=text, line=line))
     found += reported_findings(workers, unreachable)
     ran = {code: all(seed.checks_run(each)[code] for each in paths) for code in seed.CODES}
+    answered = [each for each in workers if each.member.name in asked]
+    ran |= dict.fromkeys(_REPORTED, all(each.report for each in answered))
+    ran["clock"] = all(each.ahead is not None for each in answered)
     return sorted(found, key=lambda each: LEVELS.index(each.level)), {"members": True} | ran
 
 

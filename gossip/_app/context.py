@@ -35,6 +35,7 @@ class AppContext:
 
     Attributes:
         name: the name of the app.
+        started_at: when this run of the app began, by the loop's clock.
         serve: False in a process that only calls others, and owns no keys.
         bridge: takes calls of other threads and event loops to the node's loop.
         health: knows whether peers answer.
@@ -55,6 +56,7 @@ class AppContext:
         self.name, self.node, self.serve = name, node, serve
         self.channel_name = f"app/{name}"
         self.loop = asyncio.get_running_loop()
+        self.started_at = self.loop.time()
         self.bridge, self.wrappers = Bridge(name, self.loop, lambda: self.closed), wrappers
         self._driver = node._require_open()
         self.store = node._serf.store if serve else None

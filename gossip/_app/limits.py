@@ -31,6 +31,11 @@ KEY_BYTES_MAX: Final = 1024
 LOSS_WARNINGS_MAX: Final = 32
 """How many different warnings say what the values of one annotation lose."""
 
+EXCEPTION_WARNING_SECONDS: Final = 60.0
+EXCEPTION_WARNINGS_MAX: Final = 32
+"""How often one class of exception of one function is logged as a warning, and how many such
+warnings the functions of an app log in that time. Its caches may log as many."""
+
 CALLS_MAX: Final = 10_000
 WAITING_BYTES_MAX: Final = 128 << 20
 """Maximum number of calls of one function that run or wait in one member, and maximum size of the
@@ -133,6 +138,9 @@ member checks as often whether a job is late."""
 CLOCK_ERROR_SECONDS: Final = 30.0
 """How far a claimed slot may lie in the future before a clock is called wrong, unless `grace` is
 less. A new job also treats that much time before its start as claimed."""
+
+FAILED_RUNS: Final = 3
+"""A job is a problem once this many runs in a row have failed, the last with an exception."""
 
 SLOT_RANGES_MAX: Final = 16
 """How many ranges of claimed slots a job remembers. Beyond that, ranges are joined."""

@@ -25,6 +25,7 @@ def describe_app(
         "failed": [(each.name, str(each.address), each.meta.hex()) for each in _failed(app)],
         "declared": {each.kind: found for each in features if (found := _describe(each, key))},
         "store": {} if app.store is None else app.store.status(),
+        "uptime": app.loop.time() - app.started_at,
     }
 
 

@@ -19,6 +19,7 @@ from gossip._app.ownership.successor import Successor
 from gossip._app.peers.other_stores import OtherStores
 from gossip._app.peers.other_users import OtherUsers
 from gossip._app.peers.rejoin import Rejoin
+from gossip._app.peers.storeless_peers import StorelessPeers
 from gossip._app.report import describe_app
 from gossip._io.tasks import spawn
 from gossip._link import limits as link_limits
@@ -62,6 +63,7 @@ class RunningApp:
         self._hello = app.message("hello", self._on_hello)
         self._rejoin = Rejoin(app)
         self._other_users, self._other_stores = OtherUsers(app), OtherStores(app)
+        self._storeless = StorelessPeers(app)
         self._stopping: asyncio.Task[None] | None = None
         self._started = self._drained = False
         self._channel = open_channel(node, app.channel_name, self)
@@ -258,6 +260,7 @@ class RunningApp:
         if statuses.get("serves", True):  # 0.4.0 does not say
             self._other_users.check(peer.name)
         self._other_stores.on_open(peer.name, statuses.get("store"), statuses.get("store.token"))
+        self._storeless.on_open(peer.name, statuses)
         app.protocols[peer.name] = PROTOCOL if "protocol" in statuses else 1
         self._open_features(peer, statuses)
 
@@ -284,6 +287,7 @@ class RunningApp:
         app.peers.pop(peer.name, None)
         app.protocols.pop(peer.name, None)
         self._other_stores.on_close(peer.name)
+        self._storeless.on_close(peer.name)
         if not (orderly or app.closed):
             self._rejoin.on_broken_session(peer.name)
         for feature in self._all:

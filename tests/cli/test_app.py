@@ -126,6 +126,13 @@ async def test_it_sums_the_workers_and_the_pool_notices_nothing(bind, caplog):
     assert "secret" not in text.stdout + json.dumps(app)
 
 
+async def test_a_report_says_for_how_long_the_app_has_run(bind):
+    began = time.monotonic()
+    async with workers(bind, "a") as [a]:
+        report = await remote_probe.report_at(a.node.address, (), "", SECONDS_MAX)
+    assert 0 < report.apps["shop"].uptime < time.monotonic() - began + 1
+
+
 async def test_a_key_shows_its_owner_and_changes_nothing(bind):
     async with workers(bind, "a", "b") as started:
         await started[0].add.at_owner("ada")

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import logging
 import time
 from collections.abc import Mapping
 from functools import partial
@@ -25,14 +24,13 @@ from gossip._app.cache.spec import CacheSpec
 from gossip._app.cache.store import Entry, ValueStore
 from gossip._app.context import AppContext
 from gossip._app.execution import wrappers
+from gossip._app.execution.exception_log import ExceptionLog
 from gossip._app.execution.thread_limit import ThreadLimit
 from gossip._app.execution.threads import Threads
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
 from gossip._app.values.codec import Codec
 from gossip.errors import RemoteError, RequestError, TimeoutExpired, WrongTypeError
-
-_log = logging.getLogger("gossip")
 
 
 class _Response(NamedTuple):
@@ -59,6 +57,7 @@ class Loader:
         self._app, self._declared, self._ownership = app, declared, ownership
         self._fetch = app.message("cache.fetch", self._on_fetch)
         self._fetches = 0
+        self._exceptions = ExceptionLog(app)
         self.threads = Threads(app)
         self._thread_limits: dict[str, ThreadLimit] = {}
         self.stores: dict[str, ValueStore] = {}
@@ -151,7 +150,7 @@ class Loader:
         try:
             entry = store.find(key) or await store.load(key)
         except (Exception, SystemExit) as error:
-            _log.info("%s: %s raised an exception", self._app.local.name, spec.name, exc_info=True)
+            self._exceptions.add(spec.name, error)
             return _Response(b"", 0.0, (type(error).__name__, str(error)[: limits.ERROR_TEXT_MAX]))
         return _Response(entry.value, entry.expires - began)
 

@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import inspect
 import itertools
-import logging
 from collections.abc import Mapping, Sequence
 from contextvars import ContextVar
 from functools import partial
@@ -27,6 +26,7 @@ from gossip._app.context import AppContext
 from gossip._app.entries.group import Group
 from gossip._app.entries.handover import Handover
 from gossip._app.execution import tracing, wrappers
+from gossip._app.execution.exception_log import ExceptionLog
 from gossip._app.execution.threads import Threads
 from gossip._app.functions.admission import Admission, Served
 from gossip._app.functions.deadlines import Deadlines
@@ -47,8 +47,6 @@ from gossip._app.messages import Peer
 from gossip._app.ownership.view import key_bytes
 from gossip._app.values.codec import Codec, pack, unpack
 from gossip.errors import ArgumentError, RequestError, UnavailableError, WrongTypeError
-
-_log = logging.getLogger("gossip")
 
 _Arguments: TypeAlias = tuple[list[Any], dict[str, Any]]
 
@@ -79,6 +77,7 @@ class Executor:
         self._ids = itertools.count()
         self._holds: dict[bytes, tuple[Group, bytes]] = {}  # by the ID of the running call
         self._threads, self._deadlines = Threads(app), Deadlines(app.loop)
+        self._exceptions = ExceptionLog(app)
 
     def add(self, spec: FunctionSpec) -> None:
         self.handover.add(spec)
@@ -244,7 +243,7 @@ class Executor:
         description = type(error).__name__, str(error)[: limits.ERROR_TEXT_MAX]
         if (state := spec.raises.encode(error)) is not None:
             return DECLARED + pack([*description, state])
-        _log.info("%s: %s raised an exception", self._app.local.name, spec.name, exc_info=error)
+        self._exceptions.add(spec.name, error, is_declared=spec.raises.covers(error))
         return RAISED + pack([*description])
 
 

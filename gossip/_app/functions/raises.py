@@ -42,6 +42,10 @@ class Raises:
             tuple[str, list[Any], dict[str, Any]], f"a declared exception of {function}"
         )
 
+    def covers(self, error: BaseException) -> bool:
+        """Whether the exception has a declared class, even if it cannot be sent."""
+        return isinstance(error, tuple(self._names))
+
     def encode(self, error: BaseException) -> bytes | None:
         """The state of an exception, as its nearest declared class. None if it has no such class,
         or cannot be sent, which is logged once."""

@@ -71,6 +71,7 @@ class Jobs(Feature[JobSpec]):
     def close(self) -> None:
         for job in self._jobs.values():
             job.resolve_problem()
+            self.app.resolve_problem("job-error", job.name)
 
     # Sharing the histories.
 

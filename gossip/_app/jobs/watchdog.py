@@ -1,5 +1,6 @@
 """Reports a job whose slot has not begun within `grace`. Each member watches each job, because the
-member that should run it may be the one that is blocked, or whose clock is wrong."""
+member that should run it may be the one that is blocked, or whose clock is wrong. It also reports a
+job that keeps raising."""
 
 from __future__ import annotations
 
@@ -34,6 +35,7 @@ class Watchdog:
     def check(self) -> None:
         """Call it every CLOCK_CHECK_SECONDS."""
         job, moment = self.job, now()
+        self._check_results()
         if self._may_run_unseen():
             self._since = moment
         due = self._next_slot()
@@ -52,6 +54,19 @@ class Watchdog:
         elif not was_late:
             job.warn(text)
         job.note_problem(text)
+
+    def _check_results(self) -> None:
+        """The history is shared, so the count outlasts a deploy. Each exception is in a log."""
+        name, (_, ended, succeeded) = self.job.name, self.job.history
+        failed = (ended.number if ended else 0) - (succeeded.number if succeeded else 0)
+        if ended and failed >= limits.FAILED_RUNS and ended.result.startswith("raised"):
+            text = (
+                f"job {name} has failed {failed} times in a row, and last {ended.result} at "
+                f"{ended.member}, whose log has the traceback"
+            )
+            self._app.note_problem("job-error", name, text)
+        else:
+            self._app.resolve_problem("job-error", name)
 
     def _may_run_unseen(self) -> bool:
         """Whether this member would not learn of a run: it has no session with the owner, or a

@@ -23,6 +23,7 @@ class Room:
 
 app = gossip.App("chat")
 rooms: dict[str, Room] = {}
+coupons: dict[str, int] = {"used": 50, "unused": 10}
 logins = app.limit("logins", 10, per=30 * 86400)  # no count ends during a test
 
 
@@ -35,6 +36,11 @@ async def say(room: str, line: str) -> tuple[str, list[str]]:
 @app.function(handover=rooms, timeout=SECONDS_MAX)
 async def close(room: str) -> None:
     del rooms[room]
+
+
+@app.function(handover=coupons, timeout=SECONDS_MAX, expire_after=3600)
+async def coupon(code: str, redeem: bool) -> int:
+    return coupons.pop(code, 0) if redeem else coupons.get(code, 0)
 
 
 @app.every(1, grace=600)
@@ -52,6 +58,8 @@ async def carry_out(node, do, key="", text=""):
             return await say.at_owner(key, text)
         case "close":
             await close.at_owner(key)
+        case "coupon":
+            return await coupon.at_owner(key, text == "redeem")
         case "take":
             return (await logins.take(key)).remaining
         case "set":

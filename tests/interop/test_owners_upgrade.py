@@ -99,6 +99,37 @@ def as_released(release, released_app, declare):
     return declare_old
 
 
+@gossip.sim.test(seeds=SEEDS)
+async def test_initial_entries_that_were_used_or_deleted_outlast_a_rollback(
+    world, release, released_app, caplog
+):
+    def declare(app, worker):
+        worker.settings, coupons = {"store": STORE}, dict.fromkeys(KEYS, 2)
+
+        @app.function(handover=coupons, handover_type=dict[str, int], expire_after=3600)
+        async def redeem(code: str) -> int:
+            if (left := coupons.pop(code, 0)) > 1:
+                coupons[code] = left - 1
+            return left
+
+        worker.redeem = redeem
+
+    async def redeem(keys):
+        worker = workers[-1]
+        return {*await asyncio.gather(*(on(worker, worker.redeem.at_owner(key)) for key in keys))}
+
+    pool, deleted = Pool(world, declare), KEYS[:12]
+    workers = await pool.add(2)
+    assert (await redeem(KEYS), await redeem(deleted)) == ({2}, {1})
+    for _ in range(2):
+        workers += await pool.add(1, as_released(release, released_app, declare))
+        await asyncio.sleep(1)
+        assert await redeem(deleted) == {0}
+    await pool.stop(*workers[:2])
+    assert (await redeem(deleted), await redeem(KEYS[12:])) == ({0}, {1})
+    assert " app " not in caplog.text
+
+
 @pytest.mark.parametrize("store", [None, STORE])
 @gossip.sim.test(seeds=2 * SEEDS)
 async def test_a_job_runs_each_slot_once_in_an_upgrade_and_back(

@@ -104,9 +104,14 @@ async def chat_with(engine):
 async def test_a_store_opens_whole_after_an_upgrade_and_a_rollback(release, engine):
     """No two workers run at the same time, so each finds the data only in the store."""
     async with chat_with(engine) as chat:
+        coupons = [50, 10]  # the initial entries
         for version in release, None, release:
             worker = await chat.start(version)
             await chat.add_to_everything(worker)
+            if version is None:
+                assert await worker.call("coupon", key="used", text="redeem") == 50
+                coupons[0] = 0
+            assert [await worker.call("coupon", key=key) for key in ("used", "unused")] == coupons
             await worker.saw("ran", START_SECONDS)
             await chat.stop(worker)
 

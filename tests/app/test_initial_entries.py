@@ -85,10 +85,10 @@ async def test_expiry_does_not_bring_back_a_deleted_initial_entry(world):
 
 
 @once
-async def test_an_initial_entry_that_is_deleted_before_it_has_a_row_stays_deleted(world):
+async def test_a_call_right_after_the_first_start_deletes_an_initial_entry_for_good(world):
     pool = Pool(world, coupons)
     model_at(URL).latency = 0.1
-    assert await spend((await pool.add())[0]) == {50}
+    assert await spend((await pool.add(3))[0]) == {50}  # while all three write the rows
     assert await spend((await restart(pool))[0]) == {0}
 
 

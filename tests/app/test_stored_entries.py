@@ -128,7 +128,7 @@ async def test_a_default_outlasts_writes_that_fail(world):
     await count((await pool.add(1, counter))[0], "c")
     model.fail("full")
     worker = await replace(pool, None)
-    with pytest.raises(gossip.RequestError):
+    with pytest.raises(gossip.UnavailableError, match="full"):
         await count(worker, "a")
     await asyncio.sleep(3)
     model.heal()

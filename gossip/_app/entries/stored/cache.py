@@ -58,12 +58,10 @@ class KeyInUse:
         error: why that write failed, until another succeeds.
         is_lost: no write of this entry can succeed, so all these calls fail.
         unconfirmed: the digest of each write that may have been applied, by its version.
-        default: the encoded default of the key, which no row could restore after an error.
     """
 
     finished = confirmed = failed = 0
     error, is_lost = "", False
-    default: list[bytes] | None = None
 
     def __init__(self, key: bytes, loaded: bool) -> None:
         self.key, self.loaded, self.lock, self.users = key, loaded, asyncio.Lock(), 0
@@ -155,8 +153,6 @@ class RowCache:
             if loaded and self._contended_until:
                 loaded = self._app.loop.time() >= self._contended_until
             use = self.in_use[key] = KeyInUse(key, loaded)
-            if key in self.defaults:
-                use.default = self._encode_default(key)
         use.users += 1
         if not use.loaded:
             try:
@@ -187,9 +183,25 @@ class RowCache:
                 self._resume(use, row)
             elif row.mark and not self._is_mine(use.key):
                 raise StoreError("it has gone to a member without a store")
-            else:
+            elif row.version or use.key not in self.defaults:
                 self.install(row, period)
+            else:
+                await self._write_default(use.key, period)
             use.loaded = True
+
+    async def _write_default(self, key: bytes, period: int) -> None:
+        """Before the call runs, because each member that starts may write this row."""
+        used = self.stamp()
+        try:
+            value = _checked(rows.value_of(pairs := self._encode(key), initial=True))
+            version = await self.store.swap(self.space, key, 0, value, used=used)
+            self.known[key] = Known(version, _digest_of(pairs), used, period)
+        except Conflict:
+            self.install(await self.store.get(self.space, key), period)
+        except _Unstorable as error:
+            text = f"cannot store the initial entry {key!r} of {self.entries.name}: {error}"
+            self.entries.report("encode", text)
+        self.defaults.discard(key)
 
     def _resume(self, use: KeyInUse, row: Row) -> None:
         """After a failed write, the calls that still run go on with their entry, unless another
@@ -218,7 +230,6 @@ class RowCache:
                 self._fail(use, error)
                 raise
             use.confirmed, use.error, use.unconfirmed = finished, "", {}
-            self.defaults.discard(use.key)
 
     def _fail(self, use: KeyInUse, error: BaseException) -> None:
         if isinstance(error, Conflict) and not use.is_lost:
@@ -235,7 +246,7 @@ class RowCache:
             pairs = await self._encode_later(use)
         digest = _digest_of(pairs)
         used = 0 if self._lifetime is None else self.stamp(known.used)
-        if digest != known.digest or key in self._outdated or key in self.defaults:
+        if digest != known.digest or key in self._outdated:
             if known.digest == _WITHHELD:
                 await self._keep_withheld(key)
             initial = key in self.initial
@@ -295,9 +306,6 @@ class RowCache:
             keys.add(use.key)
         if use.error:
             self.forget(use.key)
-            if use.default and use.key in self.defaults:
-                with suppress(ArgumentError):
-                    self._put(use.default)
             self._app.notify()
         if use.error or not use.loaded:
             self._on_drop(use.key)
@@ -401,15 +409,6 @@ class RowCache:
             if failures < 3:
                 return self._encode(key, failures + 1)
             raise _Unstorable(str(error)) from None
-        return pairs
-
-    def _encode_default(self, key: bytes) -> list[bytes] | None:
-        try:
-            _checked(pack(pairs := self._encode(key)))
-        except StoreError as error:
-            text = f"cannot store the initial entry {key!r} of {self.entries.name}: {error}"
-            self.entries.report("encode", text)
-            return None
         return pairs
 
     def digest(self, key: bytes) -> int:

@@ -106,7 +106,7 @@ async def test_initial_entries_that_were_used_or_deleted_outlast_a_rollback(
     def declare(app, worker):
         worker.settings, coupons = {"store": STORE}, dict.fromkeys(KEYS, 2)
 
-        @app.function(handover=coupons, handover_type=dict[str, int], expire_after=3600)
+        @app.function(handover=coupons)
         async def redeem(code: str) -> int:
             if (left := coupons.pop(code, 0)) > 1:
                 coupons[code] = left - 1

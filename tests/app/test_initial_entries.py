@@ -103,3 +103,13 @@ async def test_the_initial_entries_of_a_worker_without_a_store_replace_no_row(wo
     await replace(pool, coupons)
     await asyncio.sleep(2)
     assert (entries(pool), problems(pool)) == (sorted((key, 30) for key in KEYS[1:]), "")
+
+
+@once
+async def test_an_entry_that_is_made_anew_in_a_rollback_replaces_its_deletion(world):
+    pool = Pool(world, coupons)
+    await spend((await pool.add())[0])
+    (await replace(pool, in_memory)).views[KEYS[0]] = 7
+    await replace(pool, coupons)
+    await asyncio.sleep(2)
+    assert (entries(pool), problems(pool)) == ([(KEYS[0], 7)], "")

@@ -127,7 +127,7 @@ async def test_initial_entries_that_were_used_or_deleted_outlast_a_rollback(
         assert await redeem(deleted) == {0}
     await pool.stop(*workers[:2])
     assert (await redeem(deleted), await redeem(KEYS[12:])) == ({0}, {1})
-    assert " app " not in caplog.text
+    assert release == FOURTH or " app " not in caplog.text  # it sends its initial entries
 
 
 @pytest.mark.parametrize("store", [None, STORE])

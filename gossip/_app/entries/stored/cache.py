@@ -282,7 +282,8 @@ class RowCache:
         return self._encode(use.key)
 
     async def _keep_withheld(self, key: bytes) -> None:
-        if (row := await self.store.get(self.space, key)).mark and row.value:
+        row = await self.store.get(self.space, key)
+        if row.mark and row.value and not rows.is_empty(row):
             why = "it went to a member without a store, which has deleted or lost it"
             await self.store.keep_loser(self.space, key, row.value, why)
 

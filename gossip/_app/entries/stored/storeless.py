@@ -41,9 +41,7 @@ class Storeless:
             try:
                 await self._record_direction(returned=False)
                 found = await self._cache.read(keys)
-                for batch in self._batches(
-                    [r for r in found if self.is_due(r) and not is_empty(r)]
-                ):
+                for batch in self._batches([*filter(self.is_due, found)]):
                     await _all([self._claim(row) for row in batch])
                     if not await transfer([pair for pairs in batch.values() for pair in pairs]):
                         return False
@@ -129,11 +127,12 @@ class Storeless:
         if len(data) > ROW_VALUE_BYTES_MAX:
             cache.entries.discard(sender, f"{row.key!r} has {len(data):,} bytes, too many to store")
             return
-        if not is_empty(row) and row.value != data:
+        is_vacant = is_empty(row) and (row.mark or not initial)  # else it keeps a deletion
+        if not is_vacant and row.value != data:
             if _wins(row):
                 why = f"{sender}, which has no store, has changed it"
                 await self._store.keep_loser(cache.space, row.key, row.value or b"", why)
-            elif (both := _combined(row, pairs)) is not None:
+            elif not is_empty(row) and (both := _combined(row, pairs)) is not None:
                 data = both
             else:
                 why = f"the store has another entry than {sender}, which has no store"

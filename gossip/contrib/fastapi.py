@@ -16,8 +16,9 @@ machines see docs/production.md.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from functools import partial
+from itertools import groupby
 from typing import Annotated, Any, cast
 
 from fastapi import APIRouter, Depends, FastAPI, Response
@@ -49,7 +50,8 @@ def lifespan(
         make: a function that creates the node. It is called each time the application starts.
             Or a `gossip.ProcessNode`, which adapters can share. That runs on the application's
             loop, but is a blocking node if it has a blocking app or storage.
-        *apps: apps to run on the node. They begin and stop serving together.
+        *apps: apps to run on the node. They begin and stop serving together. If `make` is a
+            function, an app that overrides `run` starts through that method, in the given order.
     """
     if isinstance(make, gossip.ProcessNode):
         make._give_to_lifespan(apps)
@@ -67,15 +69,22 @@ def lifespan(
 
     @asynccontextmanager
     async def live(app: FastAPI) -> AsyncIterator[None]:
-        async with make() as node:
+        async with make() as node, AsyncExitStack() as stack:
             _publish(app, node)
-            runs = await start_together(map(registry_of, apps), node, serve=True)
-            try:
-                yield
-            finally:
-                await stop_together(runs)
+            for is_overridden, group in groupby(apps, _overrides_run):
+                if is_overridden:
+                    for each in group:
+                        await stack.enter_async_context(cast("gossip.App", each).run(node))
+                else:
+                    runs = await start_together(map(registry_of, group), node, serve=True)
+                    stack.push_async_callback(stop_together, runs)
+            yield
 
     return live
+
+
+def _overrides_run(app: gossip.App | gossip.blocking.App) -> bool:
+    return getattr(app.run, "__func__", None) is not gossip.App.run
 
 
 async def _share_node(shared: gossip.ProcessNode, app: FastAPI) -> AsyncIterator[None]:

@@ -1,6 +1,7 @@
 """One node for the apps and the adapters of a process."""
 
 import asyncio
+import contextlib
 import os
 import threading
 
@@ -130,6 +131,24 @@ def test_lifespan_runs_a_shared_node_on_the_loop_of_the_application(node):
         with TestClient(app) as client:
             assert client.get("/").json() == [True, 1]
             assert len(client.get("/members").json()) == 1
+
+
+def test_lifespan_calls_the_run_of_a_subclass_after_it_has_started_the_apps_before_it():
+    steps = []
+
+    class WithDatabase(gossip.App):
+        @contextlib.asynccontextmanager
+        async def run(self, node):
+            steps.append(("connect", *node.stats().apps))
+            async with super().run(node):
+                yield
+            steps.append(("disconnect", *node.stats().apps))
+
+    apps = gossip.App("first"), WithDatabase("second"), gossip.App("third")
+    with TestClient(app := FastAPI(lifespan=lifespan(gossip.Node, *apps))) as client:
+        running = client.portal.call(app.state.gossip.stats).apps
+        assert [*running] == ["first", "second", "third"]
+    assert steps == [("connect", "first"), ("disconnect", "first")]
 
 
 def test_a_mounted_application_finds_the_node():

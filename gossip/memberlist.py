@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal, Self, TypeVar, Unpack, get_args,
 from gossip import _aead
 from gossip._core import uncount
 from gossip._core_events import STATES, packed
+from gossip._io import clock
 from gossip._io.addresses import is_unspecified, local_addresses
 from gossip._io.env_defaults import apply_environment
 from gossip._io.key_sources import find_keys
@@ -179,6 +180,7 @@ class Memberlist:
             raise StateError("a node can be started only once: make a new one")
         self._event_bus.idle_reason = None
         self._event_bus.loop = loop = asyncio.get_running_loop()
+        clock.keep_running(loop)
         platform = platform_of(loop)
         self._config, self._make_driver, machine = platform.set_up(self._config, self._make_driver)
         self._opening = True

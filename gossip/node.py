@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 import math
 import os
-import time
 import weakref
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import PurePath
 from typing import TYPE_CHECKING, Any, Protocol, Unpack
 
-from gossip._io import limits
+from gossip._io import clock, limits
 from gossip._link.manager import Links
 from gossip._link.requests import NotSent
 from gossip._runtime.drivers.asyncio_driver import Driver
@@ -176,7 +175,7 @@ class Node(Memberlist):
         longest = min(limits.ANSWER_AT_LEAVE_SECONDS, self.config.leave_timeout / 3)
         queries = self._serf.unanswered_queries
         await _wait_while(lambda: queries, driver, longest)
-        if (pause := queries.answered_at + _REORDER_SECONDS - time.monotonic()) > 0:
+        if (pause := queries.answered_at + _REORDER_SECONDS - clock.monotonic()) > 0:
             await asyncio.sleep(pause)
         begun = driver.loop.time()
         # The quick leave skips `leave_propagate_delay`. A program that configured more than the
@@ -598,7 +597,7 @@ class Node(Memberlist):
         try:
             session = self._request_session(member)
             if session is not None:
-                begun, reply = time.monotonic(), session.request(message, wait)
+                begun, reply = clock.monotonic(), session.request(message, wait)
                 number = session.last_id
                 try:
                     return await reply
@@ -606,7 +605,7 @@ class Node(Memberlist):
                     session.cancel(number)
                     raise
                 except NotSent:
-                    timeout = max(0.0, begun + wait - time.monotonic())
+                    timeout = max(0.0, begun + wait - clock.monotonic())
             return await self._request_without_session(member, message, bool(name), timeout)
         except TimeoutExpired:
             raise request_timeout(member, name, wait) from None

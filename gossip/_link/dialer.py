@@ -7,12 +7,12 @@ import asyncio
 import contextlib
 import logging
 import ssl
-import time
 from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import copy_context
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from gossip._io import clock
 from gossip._link import frames, limits
 from gossip._link.ack_monitor import AckMonitor
 from gossip._link.connection import Connection
@@ -181,7 +181,7 @@ class Dialer:
         if member is not None and member.status == Status.ALIVE and not member.silent:
             text = "%s is alive, but its connection no longer acknowledges data, and is replaced"
             self.driver.reporter.write(
-                logging.WARNING, "topics", time.monotonic(), text, member.name
+                logging.WARNING, "topics", clock.monotonic(), text, member.name
             )
 
     # Logging and counting of failed connections.
@@ -191,7 +191,7 @@ class Dialer:
             self.layer.topic_counts["topic_connections_refused"] += 1
 
     def _report_local_error(self, error: LocalError) -> None:
-        driver, now = self.driver, time.monotonic()
+        driver, now = self.driver, clock.monotonic()
         text = f"this node cannot connect to others: {error}"
         driver.problems.note("topics", "", text)
         self.unreachable.local_error_at = now
@@ -200,5 +200,5 @@ class Dialer:
             driver.reporter.write(logging.ERROR, "topics", now, "%s", text)
 
     def warn(self, member: str, reason: str) -> None:
-        text, now = "no connection with %s: %s", time.monotonic()
+        text, now = "no connection with %s: %s", clock.monotonic()
         self.driver.reporter.write(logging.WARNING, "topics", now, text, member, reason)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import logging
 import math
-import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from gossip._io import clock
 from gossip._link import limits
 from gossip._util.text import printable
 from gossip.members import Address, Status
@@ -49,7 +49,7 @@ class UnreachableMembers:
 
     def not_dialed(self, name: str) -> None:
         """Called repeatedly while this node waits for a member's dial."""
-        if time.monotonic() - self.local_error_at < limits.UNREACHED_SECONDS:
+        if clock.monotonic() - self.local_error_at < limits.UNREACHED_SECONDS:
             return
         port = f"TCP port {self._driver.address.port} of this node"
         text = f"it is alive, but has not connected to {port}: see its log, and {OPEN_THE_PORT}"
@@ -60,7 +60,7 @@ class UnreachableMembers:
         self._driver.problems.resolve("tcp", name)
 
     def _record(self, name: str, text: str, *, inbound: bool) -> None:
-        driver, now = self._driver, time.monotonic()
+        driver, now = self._driver, clock.monotonic()
         member = driver.layer.member(name)
         if member is None or member.status != Status.ALIVE or member.silent:
             self.forget(name)  # failure detection reports this member

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from datetime import UTC, date, datetime, tzinfo
 from typing import Any
 
+from gossip._io import clock
 from gossip._virtual.executor_threads import LOCAL
 from gossip._virtual.host import unsupported
 from gossip._virtual.network import SECOND
@@ -59,6 +60,8 @@ def local_time_by_default(real: Callable[..., str], position: int) -> Callable[.
 CLOCKS: list[Patch] = [
     (time, "monotonic_ns", monotonic_ns),
     (time, "monotonic", lambda loop: loop.time()),
+    (clock, "monotonic_ns", monotonic_ns),
+    (clock, "monotonic", lambda loop: loop.time()),
     (time, "perf_counter_ns", monotonic_ns),
     (time, "perf_counter", lambda loop: loop.time()),
     (time, "time_ns", wall_ns),

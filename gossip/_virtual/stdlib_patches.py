@@ -15,9 +15,9 @@ import socket
 import subprocess
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from types import ModuleType
 from typing import Any, NoReturn
 
 from gossip._virtual.clock_patches import CLOCKS
@@ -36,7 +36,7 @@ RANDOM_MODULES = {"random", "secrets", "uuid", __name__, patched.__module__}
 REAL: dict[str, Any] = {"seed": random.Random.seed, "all_tasks": asyncio.all_tasks}
 ALIASES = Aliases(
     [os.urandom, asyncio.all_tasks, asyncio.gather, asyncio.shield]
-    + [getattr(time, name) for of, name, _ in CLOCKS if of is time]
+    + [getattr(of, name) for of, name, _ in CLOCKS if isinstance(of, ModuleType)]
 )
 _patching = threading.Lock()  # overlapping patches would be undone in the wrong order
 

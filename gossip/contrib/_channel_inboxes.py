@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
-import time
 from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from gossip._io import clock
 from gossip.errors import ClosedError
 
 LOSSES_MAX: Final = 10_000
@@ -64,7 +64,7 @@ class Inboxes:
     def put(self, channel: str, message: bytes) -> None:
         inbox = self._inbox(channel)
         with self._lock:
-            inbox.messages.append((time.monotonic() + self._limits.expiry, message))
+            inbox.messages.append((clock.monotonic() + self._limits.expiry, message))
             if full := len(inbox.messages) > self._limits.capacity(channel):
                 inbox.messages.popleft()
         inbox.changed.set()
@@ -111,7 +111,7 @@ class Inboxes:
         return self._inboxes[channel]
 
     def _drop_expired(self, channel: str, inbox: _Inbox) -> int:
-        now, count = time.monotonic(), 0
+        now, count = clock.monotonic(), 0
         with self._lock:
             while inbox.messages and inbox.messages[0][0] <= now:
                 inbox.messages.popleft()
@@ -136,7 +136,7 @@ class Inboxes:
     # Groups.
 
     def join(self, group: str, channel: str) -> None:
-        self._groups.setdefault(group, {})[channel] = time.monotonic() + self._limits.group_expiry
+        self._groups.setdefault(group, {})[channel] = clock.monotonic() + self._limits.group_expiry
         self._groups_of.setdefault(channel, set()).add(group)
 
     def leave(self, group: str, channel: str) -> None:
@@ -151,7 +151,7 @@ class Inboxes:
 
     def members(self, group: str) -> list[str]:
         """Returns the channels of a group, after removing expired memberships."""
-        now = time.monotonic()
+        now = clock.monotonic()
         for channel, expires in list(self._groups.get(group, {}).items()):
             if expires <= now and channel not in self.consumers:
                 self.leave(group, channel)

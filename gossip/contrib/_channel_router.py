@@ -17,13 +17,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 import uuid
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
 import gossip
+from gossip._io import clock
 from gossip._topics.ordered import OrderedTopics
 from gossip.contrib._channel_inboxes import Inboxes, Limits
 
@@ -87,7 +87,7 @@ class ChannelRouter:
         if self._expiring is None:
             self._expiring = self._tasks.start(self._expire())
         if address[0] == "=":
-            self._named[address[1:]] = time.monotonic()
+            self._named[address[1:]] = clock.monotonic()
         # Listen for requests first. Another process that saw a listener for messages but none for
         # requests would mistake this process for a release before 0.4.0.
         await self._listen(f"?{address}", self._on_request)
@@ -102,7 +102,7 @@ class ChannelRouter:
         while True:
             await asyncio.sleep(min(EXPIRE_SECONDS, limits.expiry, limits.group_expiry))
             self.inboxes.expire()
-            now = time.monotonic()
+            now = clock.monotonic()
             for channel, used in list(self._named.items()):
                 if self.inboxes.in_use(channel):
                     self._named[channel] = now
@@ -200,6 +200,6 @@ class ChannelRouter:
     def _log_gap(self) -> None:
         """Logs that messages may have been lost. It is rate-limited, because one broken connection
         reports a gap for every group."""
-        if time.monotonic() >= self._quiet_until:
-            self._quiet_until = time.monotonic() + GAP_LOG_SECONDS
+        if clock.monotonic() >= self._quiet_until:
+            self._quiet_until = clock.monotonic() + GAP_LOG_SECONDS
             _log.warning("messages from other processes to this process's channels may be lost")

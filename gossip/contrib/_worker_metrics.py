@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, fields
@@ -20,6 +19,7 @@ from prometheus_client import Metric, generate_latest
 from prometheus_client.core import GaugeMetricFamily
 
 import gossip
+from gossip._io import clock
 from gossip._io.tasks import spawn
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._runtime.diagnostics.remote_probe import is_agent
@@ -51,7 +51,7 @@ class _Scrape:
     ended: float = 0.0
 
     def is_fresh(self) -> bool:
-        return not self.ended or time.monotonic() - self.ended < CACHE_SECONDS
+        return not self.ended or clock.monotonic() - self.ended < CACHE_SECONDS
 
 
 _scrapes: WeakKeyDictionary[gossip.Node, _Scrape] = WeakKeyDictionary()
@@ -71,7 +71,7 @@ def scrape_blocking(node: gossip.blocking.Node) -> bytes:
 async def _cached(node: gossip.Node) -> bytes:
     if (last := _scrapes.get(node)) is None or not last.is_fresh():
         last = _scrapes[node] = new = _Scrape(spawn(_gather(node)))
-        new.text.add_done_callback(lambda _: setattr(new, "ended", time.monotonic()))
+        new.text.add_done_callback(lambda _: setattr(new, "ended", clock.monotonic()))
     return await asyncio.shield(last.text)  # other requests may wait for it too
 
 

@@ -38,7 +38,7 @@ from gossip._app.rate_limit.feature import RateLimits
 from gossip._app.rate_limit.limit import check_rate
 from gossip._app.rate_limit.takes import Outcome, Rate
 from gossip._app.registry import Registry
-from gossip._io import fork_safety
+from gossip._io import clock, fork_safety
 from gossip._util.packages import require
 from gossip.blocking import process_node
 from gossip.blocking.lazy_node import StartedNode
@@ -101,14 +101,14 @@ class _App:
 
     def recall(self, key: str) -> Outcome | None:
         last = self._last
-        if last and last[0] == key and time.monotonic_ns() < last[1] + _REUSE_NS:
+        if last and last[0] == key and clock.monotonic_ns() < last[1] + _REUSE_NS:
             return last[2]
         return None
 
     def record(self, key: str, cost: int, outcome: Outcome | None) -> Outcome:
         """Remembers the outcome of a hit, and returns it. Raises TimeoutExpired if it is None."""
         if cost:
-            self._last = outcome and (key, time.monotonic_ns(), outcome)
+            self._last = outcome and (key, clock.monotonic_ns(), outcome)
         if outcome is None:
             raise gossip.TimeoutExpired(f"no member counted a hit within {_TIMEOUT_SECONDS:g} s")
         return outcome

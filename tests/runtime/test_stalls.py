@@ -80,7 +80,7 @@ class Turning:
 
 def test_the_most_of_the_last_minute_is_remembered(monkeypatch: pytest.MonkeyPatch) -> None:
     loop = Turning()
-    monkeypatch.setattr("gossip._runtime.drivers.loop_lag.time", loop)
+    monkeypatch.setattr("gossip._runtime.drivers.loop_lag.clock", loop)
     beats: list[float] = []
     pulse = LoopLagMonitor(loop, 0.25, beats.append)  # type: ignore[arg-type]
     pulse.start()

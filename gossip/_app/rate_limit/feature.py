@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Mapping
-from time import monotonic_ns
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from gossip._app import limits
@@ -28,6 +27,7 @@ from gossip._app.ownership.view import seed_of
 from gossip._app.rate_limit.takes import Key, Rate, TakeCounts, Takes
 from gossip._app.rate_limit.transfer import send_rows
 from gossip._core_events import packed
+from gossip._io.clock import monotonic_ns
 from gossip._native.limiter import Limiter, hash_key
 
 if TYPE_CHECKING:

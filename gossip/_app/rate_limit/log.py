@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 
 from gossip._app import limits
+from gossip._io import clock
 from gossip._native.limiter import Limiter
 from gossip._store.rows import Conflict
 from gossip._store.store import Store
@@ -60,7 +61,7 @@ class Logs:
         It goes on where a failure has stopped it, so a failing store does not fill with copies."""
         async with self._lock:
             if self.outdated or self._is_too_large():
-                self._limiter.mark_all_changed(time.monotonic_ns())
+                self._limiter.mark_all_changed(clock.monotonic_ns())
                 self._replaced, self._bytes, self.outdated = self._segments, 0, False
                 self._position, self._unconfirmed = 0, None
             elif self._position or self._unconfirmed:
@@ -72,7 +73,7 @@ class Logs:
                 self._replaced = 0
 
     def _is_too_large(self) -> bool:
-        table = self._limiter.stats(time.monotonic_ns())
+        table = self._limiter.stats(clock.monotonic_ns())
         size = (table["rows"] + table["overflowing"] * _COUNTERS) * _ROW_BYTES
         return self._bytes > (size and 2 * size + limits.LOG_SLACK_BYTES)
 
@@ -88,7 +89,7 @@ class Logs:
                 return
 
     def _next_segment(self) -> bytes | None:
-        self._position, rows = self._limiter.export_changes(self._position, time.monotonic_ns())
+        self._position, rows = self._limiter.export_changes(self._position, clock.monotonic_ns())
         if not rows:
             return None
         self._segments += 1
@@ -110,7 +111,7 @@ class Logs:
                     continue
                 rows, age = value[_HEADER.size :], time.time_ns() - _HEADER.unpack_from(value)[1]
                 self._limiter.import_rows(
-                    rows, time.monotonic_ns(), age=max(age, 0), restored=True, adopted=adopted
+                    rows, clock.monotonic_ns(), age=max(age, 0), restored=True, adopted=adopted
                 )
                 segments.append((space, segment.key, segment.version))
             on_page()

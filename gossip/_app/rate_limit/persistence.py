@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from time import monotonic_ns
 from typing import Any
 
 from gossip._app import limits
@@ -25,6 +24,7 @@ from gossip._app.ownership.view import Servers
 from gossip._app.rate_limit.log import Logs
 from gossip._app.rate_limit.transfer import send_rows
 from gossip._app.values.codec import Codec
+from gossip._io.clock import monotonic_ns
 from gossip._native.limiter import Limiter
 from gossip._store.rows import StoreError
 from gossip._store.store import Store

@@ -14,13 +14,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from time import monotonic_ns
 from typing import Any, TypeAlias
 from uuid import UUID
 
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.messages import Peer
+from gossip._io.clock import monotonic_ns
 from gossip._native.limiter import Limiter, Take, hash_key
 from gossip._native.udp import Endpoint
 from gossip.errors import ClosedError

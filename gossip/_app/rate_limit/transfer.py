@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Mapping
-from time import monotonic_ns
 
 from gossip._app.messages import Message, Peer
 from gossip._app.ownership.view import View, seed_of
+from gossip._io.clock import monotonic_ns
 from gossip._native.limiter import Limiter
 
 

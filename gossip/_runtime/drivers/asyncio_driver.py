@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, TypeVar
 from gossip._aead import Backend
 from gossip._core import Identities, Scratch, Swim
 from gossip._core_events import ROW_NAME, ROW_PORT, CoreEvent, event_of, packed
-from gossip._io import fork_safety, limits
+from gossip._io import clock, fork_safety, limits
 from gossip._io.accept_loop import Listener
 from gossip._io.addresses import choose_advertised
 from gossip._io.cleanup_steps import close_all
@@ -200,7 +200,7 @@ class Driver:
 
     def _begin(self) -> None:
         self._streams.listen(self.sockets.tcp)
-        self.core.start(time.monotonic_ns(), int(time.time()))
+        self.core.start(clock.monotonic_ns(), int(time.time()))
         self._open_packets()
 
     def listen(self, sock: socket.socket) -> Listener:
@@ -331,7 +331,7 @@ class Driver:
 
     def submit(self, request: Callable[[int], int]) -> asyncio.Future[int]:
         """Starts an asynchronous operation in the core, and returns a future of its result."""
-        future = self.pending_calls.begin(request(time.monotonic_ns()))
+        future = self.pending_calls.begin(request(clock.monotonic_ns()))
         self.pump()
         return future
 
@@ -343,7 +343,7 @@ class Driver:
     def request_over_tcp(self, name: bytes, payload: bytes, wait: float) -> asyncio.Future[bytes]:
         """Sends a request to a member over TCP. The returned future of the response times out after
         `wait` seconds."""
-        core, now, wait_ns = self.core, time.monotonic_ns(), round(wait * 1e9)
+        core, now, wait_ns = self.core, clock.monotonic_ns(), round(wait * 1e9)
         request = core.ask(name, payload, wait_ns, now)
         future = self.pending_calls.begin(request)
         future.add_done_callback(
@@ -354,7 +354,7 @@ class Driver:
 
     def _cancel_request(self, request: int) -> None:
         if not self._closed:
-            self.core.give_up(request, time.monotonic_ns())
+            self.core.give_up(request, clock.monotonic_ns())
             self.pump()
 
     def call_and_pump(self, call: Callable[[], T]) -> T:
@@ -504,7 +504,7 @@ class Driver:
         if deadline >= self._timer_deadline:
             return
         self._timer_deadline = deadline
-        wait_ms = -((time.monotonic_ns() - deadline) // _MS)  # rounded up
+        wait_ms = -((clock.monotonic_ns() - deadline) // _MS)  # rounded up
         timer = self.loop.call_later(max(0, wait_ms) / 1000, self._on_timer)
         # A finalizer may have called the node meanwhile, and armed an earlier timer. A second timer
         # would never end, since each one that fires arms another.
@@ -568,29 +568,29 @@ class Driver:
             case ("misfit", ip, port, called_us, why):
                 address = Address.from_bytes(ip, port)
                 self._mismatch_log.report_mismatch(
-                    address, why, time.monotonic(), called_us=called_us
+                    address, why, clock.monotonic(), called_us=called_us
                 )
             case ("excused", row, seconds):
                 member = self.layer.member_of(row)
                 if not self.advertise_address.has_warned_about(member):
-                    self.reporter.false_crash(member, seconds, time.monotonic())
+                    self.reporter.false_crash(member, seconds, clock.monotonic())
             case ("narrow", row, size):
                 member = self.layer.member_of(row)
-                self.reporter.small_mtu(member, size, time.monotonic())
+                self.reporter.small_mtu(member, size, clock.monotonic())
                 text = f"packets of more than {size} bytes are lost on the way to it"
                 self.problems.note("mtu", member.name, text)
             case ("pushed", claimed, own, refused):
                 text = "a peer reports incarnation %d of this node, which is at %d: %s"
                 why = "refused" if refused else "an earlier run, a wrong clock, or a forged message"
                 self.reporter.write(
-                    logging.WARNING, "pushed", time.monotonic(), text, claimed, own, why
+                    logging.WARNING, "pushed", clock.monotonic(), text, claimed, own, why
                 )
             case _:
                 self.publish(event_of(unhandled, self.layer.member_of))
 
     def _report_udp(self, member: Member, error: int, *, tcp: bool) -> None:
         text = self.reporter.udp_fails(
-            member, self.sockets.address, error, time.monotonic(), tcp=tcp
+            member, self.sockets.address, error, clock.monotonic(), tcp=tcp
         )
         self._blocked_udp.report(member.name, text)
 
@@ -602,18 +602,18 @@ class Driver:
             send = self.unanswered.track(partial(self._respond, stream))
             self.publish(replace(event, answer=ReplyOnce(send)))
         else:
-            self.core.answer(stream, None, time.monotonic_ns())
+            self.core.answer(stream, None, clock.monotonic_ns())
             self.pump_soon()
 
     def _respond(self, stream: int, payload: bytes) -> None:
         self.require_loop_thread()
         data, core = self.layer.mark + checked_payload(payload), self.core
         with value_errors():
-            self.enqueue_threadsafe(lambda: core.answer(stream, data, time.monotonic_ns()))
+            self.enqueue_threadsafe(lambda: core.answer(stream, data, clock.monotonic_ns()))
 
     def publish(self, event: Event) -> None:
         """Logs an event and hands it to the subscriptions."""
-        now = time.monotonic()
+        now = clock.monotonic()
         self.reporter.report(event, now)
         if isinstance(event, NameConflict):
             name, first = event.existing.name, event.existing.address
@@ -622,13 +622,13 @@ class Driver:
         self.hub.publish(event)
 
     def _on_exhausted(self, reason: str) -> None:
-        self._mismatch_log.report_exhaustion(reason, time.monotonic())
+        self._mismatch_log.report_exhaustion(reason, clock.monotonic())
 
     def _admit(self, member: Member, allowed: bool) -> None:
         if self._closed:
             return
         if not allowed:
-            now, text = time.monotonic(), "%s, at %s, was not accepted"
+            now, text = clock.monotonic(), "%s, at %s, was not accepted"
             self.reporter.write(logging.WARNING, "refused", now, text, member.name, member.address)
-        self.core.admit(encode_name(member.name), allowed, time.monotonic_ns())
+        self.core.admit(encode_name(member.name), allowed, clock.monotonic_ns())
         self.pump()

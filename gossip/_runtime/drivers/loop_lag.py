@@ -7,10 +7,9 @@ thread (`worker.pyx`).
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 
-from gossip._io import limits
+from gossip._io import clock, limits
 
 
 class LoopLagMonitor:
@@ -30,7 +29,7 @@ class LoopLagMonitor:
         self._half_ends = 0.0
 
     def start(self) -> None:
-        self._half_ends = time.monotonic() + limits.LAG_WINDOW_SECONDS / 2
+        self._half_ends = clock.monotonic() + limits.LAG_WINDOW_SECONDS / 2
         self._schedule()
 
     def stop(self) -> None:
@@ -40,14 +39,14 @@ class LoopLagMonitor:
     def lag(self) -> float:
         """The maximum lag in seconds over a recent window, between half and all of
         LAG_WINDOW_SECONDS long. A timer that is overdue right now counts."""
-        return max(self._latest, self._before, time.monotonic() - self._due)
+        return max(self._latest, self._before, clock.monotonic() - self._due)
 
     def _schedule(self) -> None:
-        self._due = time.monotonic() + self._interval
+        self._due = clock.monotonic() + self._interval
         self._timer = self._loop.call_later(self._interval, self._on_timer)
 
     def _on_timer(self) -> None:
-        now = time.monotonic()
+        now = clock.monotonic()
         late = max(0.0, now - self._due)
         if now >= self._half_ends:
             self._half_ends = now + limits.LAG_WINDOW_SECONDS / 2

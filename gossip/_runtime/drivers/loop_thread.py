@@ -18,7 +18,7 @@ from functools import partial
 from typing import Any, ParamSpec, TypeVar, TypeVarTuple
 from weakref import WeakSet
 
-from gossip._io import fork_safety, gevent_compat, limits, thread_pool
+from gossip._io import clock, fork_safety, gevent_compat, limits, thread_pool
 from gossip._io.gil_keeping import GilKeepingLoop
 from gossip._io.loop_call import LoopCall, closed
 from gossip._runtime import signal_reentrancy
@@ -51,6 +51,9 @@ class _Loop(GilKeepingLoop):
     def __init__(self) -> None:
         super().__init__(gevent_compat.selector())
         self._start_greenlet = gevent_compat.greenlet_starter()
+
+    def time(self) -> float:
+        return clock.monotonic()
 
     def run_in_executor(
         self, executor: Any, func: Callable[[*Ts], T], *args: *Ts

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 from gossip._core import Rng, uncount
 from gossip._core_events import EVENT_KIND, CoreEvent, MemberlistEvent, packed
-from gossip._io import limits
+from gossip._io import clock, limits
 from gossip._io.cleanup_steps import close_all
 from gossip._io.env_defaults import store_label
 from gossip._runtime.diagnostics import report_request
@@ -76,7 +76,7 @@ class _LoopClock:
         self._loop = asyncio.get_running_loop()
 
     def seconds(self) -> float:
-        return time.monotonic()
+        return clock.monotonic()
 
     def call_later(self, seconds: float, callback: Callable[[], None]) -> asyncio.TimerHandle:
         return self._loop.call_later(seconds, callback)
@@ -280,7 +280,7 @@ class SerfLayer(Layer[Query]):
     # Hooks that `Layer` calls.
 
     def now(self) -> int:
-        return time.monotonic_ns()
+        return clock.monotonic_ns()
 
     def wall(self) -> int:
         return time.time_ns()
@@ -308,7 +308,7 @@ class SerfLayer(Layer[Query]):
         return self._driver.hub.wants(QueryReceived)
 
     def warn(self, kind: str, text: str, *arguments: object) -> None:
-        self._driver.reporter.write(logging.WARNING, kind, time.monotonic(), text, *arguments)
+        self._driver.reporter.write(logging.WARNING, kind, clock.monotonic(), text, *arguments)
 
     def on_events_missed(self, count: int) -> None:
         self._driver.hub.lose(count, UserEvent)
@@ -329,7 +329,7 @@ class SerfLayer(Layer[Query]):
 
     def record_event(self, event: Event) -> None:
         if isinstance(event, MemberLeft):
-            self._leaves.append((time.monotonic(), event.member.name))
+            self._leaves.append((clock.monotonic(), event.member.name))
         if self.snapshot_writer is None:
             return
         match event:
@@ -432,7 +432,7 @@ class SerfLayer(Layer[Query]):
     def just_left(self) -> list[Member]:
         """The members that left so recently that they may still be running."""
         config = self.config
-        since = time.monotonic() - config.broadcast_timeout - config.leave_propagate_delay
+        since = clock.monotonic() - config.broadcast_timeout - config.leave_propagate_delay
         members = (self.member(name) for at, name in self._leaves if at > since)
         return [
             each for each in members if each and each.status == "left" and each.name != self.name
@@ -479,7 +479,7 @@ class SerfLayer(Layer[Query]):
     async def _vote(self) -> None:
         """Queries the pool for the address of this node's name, and closes the node if it loses the
         vote."""
-        host, now = self._driver, time.monotonic()
+        host, now = self._driver, clock.monotonic()
         try:
             query = self.send_query(QueryParams(name_conflict.QUERY, encode_name(self.name)))
         except (ValueError, RuntimeError) as error:
@@ -495,7 +495,7 @@ class SerfLayer(Layer[Query]):
         text = "name conflict: %d of %d members voted for this node; %s"
         outcome = "it keeps the name" if stays else "it closes: another node has the name"
         counts = (verdict.matching, verdict.answers)
-        host.reporter.write(logging.ERROR, "vote", time.monotonic(), text, *counts, outcome)
+        host.reporter.write(logging.ERROR, "vote", clock.monotonic(), text, *counts, outcome)
         if not stays:
             host.name_lost = True
             await host.close()

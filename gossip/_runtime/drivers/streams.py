@@ -10,14 +10,13 @@ import asyncio
 import contextlib
 import ipaddress
 import socket
-import time
 from collections import deque
 from collections.abc import Callable, Iterator
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any, Protocol, assert_never, cast
 
 from gossip._core_events import StreamCommand
-from gossip._io import fork_safety, limits
+from gossip._io import clock, fork_safety, limits
 from gossip._io.accept_loop import EXHAUSTED_ERRNOS, Listener
 from gossip._io.tasks import spawn
 from gossip._io.tcp import connect_ip, keep_alive
@@ -313,7 +312,7 @@ class Streams:
         self._connections.add(connection)
         if sockname and not self._closed:
             self._on_connected(str(ip_of(sockname)))
-        now = time.monotonic_ns()
+        now = clock.monotonic_ns()
         if self._closed:
             connection.abort()
         elif connection.stream is not None:
@@ -345,7 +344,7 @@ class Streams:
 
     def received(self, connection: Connection, data: bytes) -> None:
         if connection.stream is not None and not self._closed:
-            self._core.stream_received(connection.stream, data, time.monotonic_ns())
+            self._core.stream_received(connection.stream, data, clock.monotonic_ns())
             self._pump()
 
     def protocol_for(self, first: bytes) -> PortProtocol | None:
@@ -360,14 +359,14 @@ class Streams:
         self._connections.discard(connection)
         if connection.stream in self._by_stream:
             del self._by_stream[connection.stream]
-            self._core.stream_given_away(connection.stream, time.monotonic_ns())
+            self._core.stream_given_away(connection.stream, clock.monotonic_ns())
             self._pump()
 
     def ended(self, connection: Connection) -> None:
         if connection.stream is None or self._closed:
             return
         self._pump()  # the core may have queued more writes
-        now = time.monotonic_ns()
+        now = clock.monotonic_ns()
         if connection.writing:
             self._core.stream_failed(connection.stream, "the peer did not read all of it", now)
         else:
@@ -383,7 +382,7 @@ class Streams:
             return
         if self._closed:
             return
-        now = time.monotonic_ns()
+        now = clock.monotonic_ns()
         if error is None:
             self._core.stream_ended(connection.stream, now)
         else:
@@ -408,7 +407,7 @@ class Streams:
     def _shed_streams(self) -> None:
         """Asks the core to close nonessential streams, because file descriptors have run out."""
         if not self._closed:
-            self._core.short(time.monotonic_ns())
+            self._core.short(clock.monotonic_ns())
             self._pump()
 
     def _accepted(self, sock: socket.socket) -> None:
@@ -446,7 +445,7 @@ class Streams:
         except Exception as error:
             if not self._closed:
                 refused = isinstance(error, ConnectionRefusedError)
-                now = time.monotonic_ns()
+                now = clock.monotonic_ns()
                 self._core.stream_failed(stream, describe(error), now, refused)
                 self._pump()
             if isinstance(error, OSError) and error.errno in EXHAUSTED_ERRNOS:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, TypeVar
 
 from gossip._core import Records
+from gossip._io import clock
 from gossip._io.thread_local_cache import ConcurrentCache
 from gossip._runtime.drivers.initial_state_sync import StateSync
 from gossip._runtime.drivers.pending_calls import wait_for
@@ -76,7 +76,7 @@ class LiveRecords:
 
     def write(self, call: Callable[[Records, int], T]) -> T:
         records = self.read()
-        return self.host().enqueue_threadsafe(lambda: call(records, time.monotonic_ns()))
+        return self.host().enqueue_threadsafe(lambda: call(records, clock.monotonic_ns()))
 
     async def spread(self) -> None:
         """Waits until local writes were sent. Concurrent callers share one core request."""

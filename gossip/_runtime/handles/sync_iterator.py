@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import time
 from collections import deque
 from collections.abc import AsyncIterator, Generator
 from typing import Any, Generic, TypeVar, cast
 
-from gossip._io import limits
+from gossip._io import clock, limits
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._runtime.drivers.loop_thread import Portal
 from gossip.errors import ClosedError
@@ -38,7 +37,7 @@ class SyncIterator(Generic[T]):
 
     def get(self, timeout: float | None) -> T | None:
         """Returns the next item; None on timeout or at the end, which `exhausted` tells apart."""
-        ends = None if timeout is None else time.monotonic() + timeout
+        ends = None if timeout is None else clock.monotonic() + timeout
         while True:
             self.portal.check_process()
             try:
@@ -46,7 +45,7 @@ class SyncIterator(Generic[T]):
             except IndexError:
                 if self._source_ended:
                     return None
-            left = None if ends is None else ends - time.monotonic()
+            left = None if ends is None else ends - clock.monotonic()
             if not self._fetch(left):
                 return None
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import logging
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Protocol
 
 from gossip._core import Swim
 from gossip._core_events import ROW_INCARNATION, packed
-from gossip._io import addresses, limits
+from gossip._io import addresses, clock, limits
 from gossip._runtime.diagnostics.event_log import EventLog
 from gossip._runtime.diagnostics.problems import Problems
 from gossip._runtime.handles.subscriptions import EventBus
@@ -195,17 +194,17 @@ class AdvertiseAddress:
         if self._local and not addresses.is_local(self._node.address.host):
             return False  # the machine does not have that address any more
         pinged = self._node.core.pinged
-        return pinged > 0 and time.monotonic_ns() - pinged < self._unreached_ns
+        return pinged > 0 and clock.monotonic_ns() - pinged < self._unreached_ns
 
     def _move(self, host: str, *, introduced: bool = False) -> None:
         node, to = self._node, Address(host, self._node.address.port)
-        if not node.core.move(packed(to), to.port, time.monotonic_ns(), introduced):
+        if not node.core.move(packed(to), to.port, clock.monotonic_ns(), introduced):
             return
         before, node.address = node.address, to
         self._tried.add(host)
         self._local = addresses.is_local(host)
         node.pump()
-        now = time.monotonic()
+        now = clock.monotonic()
         if not introduced:
             text = "advertises %s, the address through which it talks to its pool, instead of %s"
             node.reporter.write(logging.INFO, "moved", now, text, to, before)
@@ -242,7 +241,7 @@ class AdvertiseAddress:
         self._node.problems.note("advertise", name, text)
         if self._warned.get(name) != address and len(self._warned) < limits.REMINDED_MAX:
             self._warned[name] = address
-            self._node.reporter.write(logging.WARNING, "address", time.monotonic(), "%s", text)
+            self._node.reporter.write(logging.WARNING, "address", clock.monotonic(), "%s", text)
 
 
 def _no_op() -> None:

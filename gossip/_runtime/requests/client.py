@@ -14,13 +14,12 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 from collections.abc import Awaitable
 from dataclasses import dataclass, field
 from functools import partial
 
 from gossip._core_events import ROW_STATE, row_address
-from gossip._io import limits
+from gossip._io import clock, limits
 from gossip._runtime.drivers.layer_interface import DriverInterface
 from gossip._runtime.drivers.stream_errors import Cause, classify
 from gossip._runtime.requests.wire import Kind, RequestPacket, fits_packet, parse
@@ -81,7 +80,7 @@ class RequestClient:
         if (
             peer is None
             or peer.busy >= limits.SLOTS_PER_MEMBER
-            or peer.paused_until > time.monotonic()
+            or peer.paused_until > clock.monotonic()
         ):
             return self._driver.request_over_tcp(name, message, wait)
         return self._request_over_udp(name, peer, message, wait)
@@ -132,21 +131,21 @@ class RequestClient:
     async def _request_over_udp(
         self, name: bytes, peer: _Peer, message: bytes, wait: float
     ) -> bytes:
-        began = time.monotonic()
+        began = clock.monotonic()
         reply = await self._exchange(name, peer, message, began + wait)
         if reply.kind == Kind.ANSWER:
             return reply.payload
         self._driver.require_open()
         if reply.kind != Kind.DECLINED:
             self._check_unhandled(name, peer, reply, began)
-        return await self._driver.request_over_tcp(name, message, began + wait - time.monotonic())
+        return await self._driver.request_over_tcp(name, message, began + wait - clock.monotonic())
 
     async def _exchange(
         self, name: bytes, peer: _Peer, message: bytes, ends: float
     ) -> RequestPacket:
         loop, (generation, slot) = self._driver.loop, self._slot_for(peer)
         self._number = number = self._number + 1
-        micros = max(0, round((ends - time.monotonic()) * 1e6))
+        micros = max(0, round((ends - clock.monotonic()) * 1e6))
         request = RequestPacket(
             Kind.QUESTION, generation, slot, number, peer.proof, micros, message
         )
@@ -173,7 +172,7 @@ class RequestClient:
                 call.stream.cancel()
 
     def _send(self, name: bytes, packet: RequestPacket) -> None:
-        self._driver.core.post(name, packet.encode(), time.monotonic_ns())
+        self._driver.core.post(name, packet.encode(), clock.monotonic_ns())
         self._driver.pump()
 
     def _retry_over_tcp(self, call: _InFlight) -> None:
@@ -181,14 +180,14 @@ class RequestClient:
             call.timer.cancel()
         if call.reply.done() or self._driver.closed:
             return
-        left = call.deadline - time.monotonic()
+        left = call.deadline - clock.monotonic()
         call.stream = self._driver.request_over_tcp(call.name, call.request.encode(), left)
         call.stream.add_done_callback(partial(self._on_retry_done, call))
 
     def _on_retry_done(self, call: _InFlight, stream: asyncio.Future[bytes]) -> None:
         if stream.cancelled() or call.reply.done() or self._driver.closed:
             return
-        error, now, peer = stream.exception(), time.monotonic(), call.peer
+        error, now, peer = stream.exception(), clock.monotonic(), call.peer
         if isinstance(error, RequestError) and self._hit_stream_limit(call, error):
             # The member may be handling the UDP copy, so retry here: a retry by the caller could be
             # handled twice.
@@ -223,7 +222,7 @@ class RequestClient:
         handled. That holds if the member remembers every request to its address since this one was
         sent."""
         peer.generation = int.from_bytes(reply.payload[:4])
-        age, elapsed = reply.micros / 1e6, time.monotonic() - began
+        age, elapsed = reply.micros / 1e6, clock.monotonic() - began
         row = self._driver.core.member(name)
         if age <= elapsed * CLOCK_DRIFT or row is None or row_address(row) != peer.address:
             raise RequestError(

@@ -14,13 +14,12 @@ from __future__ import annotations
 
 import asyncio
 import os
-import time
 from collections import OrderedDict
 from dataclasses import dataclass
 from functools import partial
 
 from gossip._core import hash_name
-from gossip._io import limits
+from gossip._io import clock, limits
 from gossip._runtime.drivers.layer_interface import DriverInterface
 from gossip._runtime.requests.reply import ReplyOnce
 from gossip._runtime.requests.wire import Kind, RequestPacket, fits_packet
@@ -55,7 +54,7 @@ class RequestServer:
         self._driver = host
         self._generation = 0
         # Every request that reached this port since this time is still remembered.
-        self._since = time.monotonic()
+        self._since = clock.monotonic()
         self._secret = int.from_bytes(os.urandom(8))
         self._slots: OrderedDict[tuple[int, bytes], _Request] = OrderedDict()
         self._pending_udp: set[_Request] = set()  # pending UDP requests; the core limits TCP ones
@@ -80,7 +79,7 @@ class RequestServer:
                 self._release(last)
         elif last is None or last.number < packet.number:
             proof = hash_name(self._secret, ip + port.to_bytes(2))
-            proven, now = packet.proof == proof, time.monotonic()
+            proven, now = packet.proof == proof, clock.monotonic()
             ends = now + min(packet.micros / 1e6, HOUR)
             request = _Request(
                 packet.run, packet.slot, packet.number, client, stream, proof, proven, now, ends
@@ -142,7 +141,7 @@ class RequestServer:
 
     def _has_capacity(self) -> bool:
         if len(self._pending_udp) >= limits.PACKET_REQUESTS_MAX:
-            now = time.monotonic()
+            now = clock.monotonic()
             for request in [each for each in self._pending_udp if each.deadline < now]:
                 self._release(request)
         return len(self._pending_udp) < limits.PACKET_REQUESTS_MAX
@@ -166,7 +165,7 @@ class RequestServer:
         """Sends or caches the response, if the client is still waiting."""
         if not request.pending or self._driver.closed:
             return
-        core, now = self._driver.core, time.monotonic_ns()
+        core, now = self._driver.core, clock.monotonic_ns()
         fits = fits_packet(core, data)
         if request.stream or not fits:
             with value_errors():  # without a stream the core only checks the length
@@ -212,9 +211,9 @@ class RequestServer:
         if request.stream:
             self._write(request.stream, packet.encode())
         elif request.client is not None:
-            self._driver.core.post(request.client, packet.encode(), time.monotonic_ns())
+            self._driver.core.post(request.client, packet.encode(), clock.monotonic_ns())
             self._driver.pump_soon()
 
     def _write(self, stream: int, data: bytes | None) -> None:
-        self._driver.core.answer(stream, data, time.monotonic_ns())
+        self._driver.core.answer(stream, data, clock.monotonic_ns())
         self._driver.pump_soon()

@@ -4,9 +4,10 @@ that stops can wait for the answers."""
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable
 from weakref import ref
+
+from gossip._io import clock
 
 Answer = Callable[[bytes], None]
 
@@ -32,7 +33,7 @@ class Unanswered:
 
         def answer(payload: bytes) -> None:
             send(payload)
-            self.answered_at = time.monotonic()
+            self.answered_at = clock.monotonic()
             self._forget(key)
 
         key: ref[Answer] = ref(answer, self._forget)
@@ -43,4 +44,4 @@ class Unanswered:
         self._deadlines.pop(key, None)
 
     def __bool__(self) -> bool:
-        return max(self._deadlines.copy().values(), default=-math.inf) > time.monotonic()
+        return max(self._deadlines.copy().values(), default=-math.inf) > clock.monotonic()

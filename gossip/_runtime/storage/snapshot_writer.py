@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
-from gossip._io import limits
+from gossip._io import clock, limits
 from gossip._io.files import SnapshotFile, is_empty, on_disk
 from gossip._runtime.diagnostics.event_log import EventLog
 from gossip._serf.limits import SNAPSHOT_BYTES
@@ -93,7 +92,7 @@ class SnapshotWriter:
     def flush(self) -> None:
         """Writes the pending lines, if they are due."""
         if self._timer is not None and self._writing is None:
-            self._begin(self.snapshot.next_write(time.monotonic()))
+            self._begin(self.snapshot.next_write(clock.monotonic()))
 
     def _on_timer(self) -> None:
         self._clocks()
@@ -109,7 +108,7 @@ class SnapshotWriter:
     def _on_written(self, writing: asyncio.Future[None]) -> None:
         self._writing = None
         error = None if writing.cancelled() else writing.exception()
-        now = time.monotonic()
+        now = clock.monotonic()
         self.snapshot.done(now, failed=error is not None or writing.cancelled())
         before, self._last_error = self._last_error, "" if error is None else _cause_of(error)
         if self._last_error:
@@ -144,7 +143,7 @@ class SnapshotWriter:
         try:
             async with asyncio.timeout(limits.DISK_END_SECONDS):
                 await self._wait_written()
-                self._begin(self.snapshot.next_write(time.monotonic(), at_once=True))
+                self._begin(self.snapshot.next_write(clock.monotonic(), at_once=True))
                 await self._wait_written()
         except TimeoutError:
             text = "%s: the snapshot %s is not complete: the disk did not answer within %g s"

@@ -29,7 +29,7 @@ from itertools import compress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from gossip._io import limits
+from gossip._io import clock, limits
 from gossip._io.cleanup_steps import close_all
 from gossip._io.files import is_empty, on_disk
 from gossip._runtime.storage.uptime import FIRST_HOUR, resume_point, tombstone_cutoff
@@ -237,7 +237,7 @@ class StateFile:
             return
         bad = 0
         if found.hours:
-            self._records.resume(found.hours, found.doubt, found.since, time.monotonic_ns())
+            self._records.resume(found.hours, found.doubt, found.since, clock.monotonic_ns())
         for first in range(0, len(found.rows), limits.NAMES_AT_ONCE):
             bad += self._load_rows(found.rows[first : first + limits.NAMES_AT_ONCE])
             await asyncio.sleep(0)
@@ -248,7 +248,7 @@ class StateFile:
     def _load_rows(self, rows: Sequence[Row]) -> int:
         """Loads rows into the core, and returns the number of corrupt ones."""
         try:
-            self._records.load(rows, time.monotonic_ns())
+            self._records.load(rows, clock.monotonic_ns())
         except (ValueError, TypeError):
             return 1 if len(rows) == 1 else sum(self._load_rows([row]) for row in rows)
         return 0
@@ -308,10 +308,10 @@ class StateFile:
             await self._write()
             return
         if rows or now // 3600 != self._database.hour:
-            hours = self._records.hours(time.monotonic_ns()) or FIRST_HOUR
+            hours = self._records.hours(clock.monotonic_ns()) or FIRST_HOUR
             write = partial(self._database.write, rows, now, hours)
             since = await on_disk(self._driver.loop, write)
-            self._records.resume(hours, False, since, time.monotonic_ns())
+            self._records.resume(hours, False, since, clock.monotonic_ns())
         self._cursor = cursor
 
     def _failed(self, why: object) -> None:
@@ -320,7 +320,7 @@ class StateFile:
             return
         self.failing = True
         text = "the file of shared records %s cannot be written: %s"
-        now, path = time.monotonic(), self._database.path
+        now, path = clock.monotonic(), self._database.path
         self._driver.reporter.write(logging.ERROR, "state file", now, text, path, why)
 
     def detach(self) -> None:

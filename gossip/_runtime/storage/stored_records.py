@@ -13,7 +13,7 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from gossip._io import limits
+from gossip._io import clock, limits
 from gossip._runtime.storage.uptime import FIRST_HOUR, resume_point, tombstone_cutoff
 from gossip._store.rows import Conflict, Row, StoreError
 from gossip._store.store import Store
@@ -54,7 +54,7 @@ class StoredRecords:
             at = min(ran[-1][1], now)
             hours, doubt = resume_point(ran, at, now)
             since = tombstone_cutoff(ran, hours, at)
-            self._records.resume(hours, doubt, since, time.monotonic_ns())
+            self._records.resume(hours, doubt, since, clock.monotonic_ns())
         async for page in self._store.scan(_SPACE):
             for row in page:
                 self._load_row(row)
@@ -62,7 +62,7 @@ class StoredRecords:
     def _load_row(self, row: Row) -> None:
         value = None if row.mark == _DELETED else (row.value or b"")[_STAMP_BYTES:]
         try:
-            self._records.load([(row.key, value, _stamp(row))], time.monotonic_ns())
+            self._records.load([(row.key, value, _stamp(row))], clock.monotonic_ns())
         except ValueError as error:
             self._store.report_unreadable(_SPACE, row.key, str(error))
             return
@@ -94,7 +94,7 @@ class StoredRecords:
             await asyncio.sleep(limits.STATE_FILE_PAUSE)
             with suppress(StoreError):  # the store reports it, and the next round tries again
                 # Saved hours declare the rows current, so they must be older than this check.
-                hours = self._records.hours(time.monotonic_ns()) or FIRST_HOUR
+                hours = self._records.hours(clock.monotonic_ns()) or FIRST_HOUR
                 if (outdated := self._records.outdated) != self._outdated:
                     await self._remove_outdated()
                     self._outdated, self._hour = outdated, 0
@@ -140,7 +140,7 @@ class StoredRecords:
             value = b"".join(_HOUR.pack(hour, at) for hour, at in ran if at >= since)
             with suppress(Conflict):
                 await self._store.swap(*_HOURS, row.version, value)
-                self._records.resume(hours, False, since, time.monotonic_ns())
+                self._records.resume(hours, False, since, clock.monotonic_ns())
                 return since
 
     async def _prune(self, since: int) -> None:

@@ -200,6 +200,8 @@ class Memberlist:
             self._opening = False
         given = self._config
         self._apply_port_fallback(self._driver.name, fallback)
+        if fallback is not None:
+            self._driver.advertise_address.after_fallback()
         self._joiner = self._make_joiner(self._driver)
         try:
             await self._driver.start()

@@ -243,3 +243,19 @@ async def test_a_second_project_with_its_own_key_is_told_of_the_label() -> None:
     async with worker(key=gossip.generate_key()) as first:
         assert "its own GOSSIP_LABEL" in await refusal(key=gossip.generate_key())
         assert "its own GOSSIP_LABEL" in first.problems()[0].text
+
+
+async def test_a_fixed_port_in_advertise_is_named_and_no_firewall_is_blamed() -> None:
+    settings = {"bind": f"{HERE}:7946-7950", "advertise": f"{HERE}:7946"}
+    async with worker(**settings) as first:
+        assert not first.problems()
+        async with worker(**settings) as second:
+            (owner, _), blamed = await first.wait_for(2, timeout=SECONDS_MAX), []
+            second._driver.advertise_address._is_reached = lambda: True
+            second._driver.advertise_address.udp_fails(owner, lambda: blamed.append("firewall"))
+            assert not blamed
+            assert "listens on port 7947" in second.problems()[0].text
+            for each in first, second:
+                assert "leave the port out of `advertise`" in each.problems()[0].text
+        async with worker(bind=settings["bind"], advertise=HERE) as third:
+            assert third.name not in [each.where for each in third.problems()]

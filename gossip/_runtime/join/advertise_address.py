@@ -19,6 +19,8 @@ from gossip.config import Config
 from gossip.events import Event, MemberJoined, MemberRefuted
 from gossip.members import Address, Member, encode_name
 
+_OMIT_THE_PORT = "leave the port out of `advertise`, so that each worker advertises its own"
+
 
 class Node(Protocol):
     """The part of a driver that `AdvertiseAddress` uses."""
@@ -59,8 +61,19 @@ class AdvertiseAddress:
         self._seed: Address | None = None  # the last seed that responded
         self._duplicates: set[str] = set()  # members that have advertised this node's address
         self._warned: dict[str, Address] = {}
+        given = config.advertise_address
+        self._has_fixed_port = given is not None and given.port != 0
+        self._shares_settings = config.bind_or_free  # with the other workers of its machine
+        self._has_port_of_another = False
 
     # Before others know the address.
+
+    def after_fallback(self) -> None:
+        """Called if the port in `bind` was in use, and the node has taken another."""
+        self._shares_settings = True
+        if self._has_fixed_port and self._node.address.port != self._bound.port:
+            self._has_port_of_another = True
+            self._warn_of_fixed_port()
 
     def connected(self, host: str) -> None:
         """Called with the local address of each new connection, before anything is sent on it."""
@@ -95,7 +108,9 @@ class AdvertiseAddress:
     def udp_fails(self, member: Member, report_other_cause: Callable[[], None]) -> None:
         """Called when UDP to a live member fails. If this node's address is the cause, changes it
         or logs that; otherwise calls `report_other_cause`."""
-        if self._is_cut_off_from(member.address):
+        if self._has_port_of_another:
+            self._warn_of_fixed_port()
+        elif self._is_cut_off_from(member.address):
             self._warn_of_loopback(member.address)
         elif self._is_reached():
             report_other_cause()
@@ -134,10 +149,10 @@ class AdvertiseAddress:
             or local_row is None
             or member.incarnation >= local_row[ROW_INCARNATION]
         )
-        text = (
-            f"{member.name} advertises {member.address}, the same address as this node: set "
-            "`advertise` on both to addresses that the others can reach"
-        )
+        advice = "set `advertise` on both to addresses that the others can reach"
+        if self._has_fixed_port and self._shares_settings:
+            advice = f"if both run on one machine, {_OMIT_THE_PORT}; if not, {advice}"
+        text = f"{member.name} advertises {member.address}, the same address as this node: {advice}"
         report_other_cause = (
             partial(self._warn, member.name, member.address, text) if lives else _no_op
         )
@@ -233,6 +248,14 @@ class AdvertiseAddress:
         text = (
             f"this node is bound to {self._bound.host}, where no other machine reaches it: with "
             f"{other} it needs bind='{bind}'"
+        )
+        self._warn(self._node.name, self._node.address, text)
+
+    def _warn_of_fixed_port(self) -> None:
+        text = (
+            f"this node listens on port {self._bound.port}, because its first choice was in use, "
+            f"but it advertises {self._node.address}, as all workers with its settings do: "
+            f"{_OMIT_THE_PORT}"
         )
         self._warn(self._node.name, self._node.address, text)
 

@@ -22,6 +22,7 @@ from gossip._io import gevent_compat
 from gossip._io.loop_call import LoopCall
 from gossip._io.tasks import spawn
 from gossip._io.virtual_loop_marker import VirtualTimeLoop
+from gossip._runtime.join.local_join import blocking_this_loop
 from gossip.blocking.node import Node
 from gossip.errors import ClosedError, GossipError, WrongLoopError
 from gossip.node import Node as AsyncNode
@@ -114,11 +115,13 @@ class LazyNode(Generic[State]):
 
     def open_blocking(self) -> StartedNode[State]:
         start = self._start(on_this_loop=False)
-        if not start.done():
-            starting = (self.source if isinstance(self.source, LazyNode) else self)._starting
-            if starting is not None and starting.get_loop() is asyncio._get_running_loop():
-                raise WrongLoopError(_WAITS_FOR_ITSELF)
-        return start.result()
+        if start.done():
+            return start.result()
+        starting = (self.source if isinstance(self.source, LazyNode) else self)._starting
+        if starting is not None and starting.get_loop() is asyncio._get_running_loop():
+            raise WrongLoopError(_WAITS_FOR_ITSELF)
+        with blocking_this_loop():
+            return start.result()
 
     async def close(self) -> None:
         """Leaves the pool, unless the node belongs to the application or is shared."""

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import threading
+import time
 
 import limits
 import pytest
@@ -105,6 +106,20 @@ async def test_a_storage_does_not_wait_for_the_node_on_its_callers_loop():
         # The new node waits for this loop, so it cannot have started if the loop has not waited.
         assert storage._app.find() is None
         assert await storage.incr(KEY, 60) == 1
+        await own.wait_for(2, timeout=SECONDS_MAX)
+        await asyncio.to_thread(storage._app.node.close)
+
+
+@pytest.mark.usefixtures("node")
+async def test_the_first_hit_of_a_blocking_storage_does_not_wait_for_the_node_on_its_loop(
+    monkeypatch, caplog
+):
+    monkeypatch.setattr("gossip._io.limits.LOCAL_START_SECONDS", SECONDS_MAX)
+    async with gossip.Node() as own:
+        began, storage = time.monotonic(), storage_from_string("gossip://")
+        assert storage.incr(KEY, 60) == 1
+        assert time.monotonic() - began < SECONDS_MAX
+        assert "starts alone" not in caplog.text
         await own.wait_for(2, timeout=SECONDS_MAX)
         await asyncio.to_thread(storage._app.node.close)
 

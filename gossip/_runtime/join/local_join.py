@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Coroutine
-from contextlib import suppress
+from collections.abc import Coroutine, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
-from gossip._io import limits
+from gossip._io import fork_safety, limits
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._runtime.drivers.asyncio_driver import Driver
 from gossip._runtime.drivers.local_node_finder import Machine
@@ -20,6 +20,28 @@ _log = logging.getLogger("gossip")
 
 _PING_AFTER = 0.02  # seconds; most joins finish sooner
 _LONGEST_PAUSE = 30.0
+
+_blocked_loops: list[asyncio.AbstractEventLoop | None] = []
+
+
+@contextmanager
+def blocking_this_loop() -> Iterator[None]:
+    """The caller waits for the start of a node. That start must not wait in turn for the nodes on
+    the caller's event loop, if it has one."""
+    _blocked_loops.append(loop := asyncio._get_running_loop())
+    try:
+        yield
+    finally:
+        _blocked_loops.remove(loop)
+
+
+def _is_blocked(address: Address) -> bool:
+    return any(
+        isinstance(each, Driver)
+        and each.loop in _blocked_loops
+        and each.sockets.address.port == address.port
+        for each in fork_safety.watched()
+    )
 
 
 class LocalJoin:
@@ -54,7 +76,7 @@ class LocalJoin:
             await asyncio.gather(*calls)
         if fallback is not None:
             await fallback.check(self._driver)
-        if self.stalled and not self._driver.joined:
+        if not (all(map(_is_blocked, self.stalled)) or self._driver.joined):
             text = "%s: it starts alone, and tries again: no answer from the local nodes at %s"
             _log.warning(text, self._driver.name, ", ".join(map(str, sorted(self.stalled))))
 
@@ -136,7 +158,8 @@ class LocalJoin:
         while not self._is_already_joined(address):
             limit = limits.LOCAL_JOIN_SECONDS if self.reached else limits.LOCAL_START_SECONDS
             is_node = answer == "answered" or (owns_port and not self.reached)
-            if not is_node or self._driver.loop.time() > self._began + limit:
+            is_late = self._driver.loop.time() > self._began + limit
+            if not is_node or is_late or _is_blocked(address):
                 self.stalled.add(address)
                 return
             await asyncio.sleep(_PING_AFTER)

@@ -16,6 +16,7 @@ from typing import Any
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
+from gossip._io.gevent_compat import held_lock
 from gossip.errors import StateError
 
 
@@ -37,8 +38,7 @@ def call_on_loop(app: AppContext, add: Callable[[], None]) -> None:
     if on_loop and getattr(app.loop, "_thread_id", None) in (None, threading.get_ident()):
         add()
         return
-    done = threading.Lock()
-    done.acquire()
+    done = held_lock()
 
     def add_and_wake() -> None:
         try:

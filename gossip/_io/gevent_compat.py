@@ -1,9 +1,8 @@
 """gevent support: real threads and selectors in a monkey-patched process.
 
 gevent turns threads into greenlets, and replaces or removes the selectors. A node's loop and packet
-thread need real threads, or they would block all greenlets. Callers need nothing special: they wait
-on gevent's locks, which a real thread may release. eventlet's locks do not allow that, so eventlet
-is refused.
+thread need real threads, or they would block all greenlets. Callers wait in their own hub, which a
+real thread may wake. eventlet's hub does not allow that, so eventlet is refused.
 
 Each function checks for patching when it is called, because a server may patch after `import
 gossip`.
@@ -15,7 +14,8 @@ import selectors
 import sys
 import threading
 from collections.abc import Callable
-from typing import Any
+from contextlib import suppress
+from typing import Any, Protocol
 
 from gossip.errors import StateError
 
@@ -48,6 +48,12 @@ def selector() -> selectors.BaseSelector:
 
     class Unpatched(selectors.PollSelector):  # gevent has removed the class for epoll
         _selector_cls = original("select", "poll")
+
+        def select(self, timeout: float | None = None) -> Any:
+            # Runs this thread's hub. Only that wakes the greenlets that wait for a lock which this
+            # thread has released, such as the lock of a logging handler.
+            sys.modules["gevent"].sleep(0)
+            return super().select(timeout)
 
     return Unpatched()
 
@@ -88,6 +94,36 @@ class _RealThread(threading.Thread):
     def join(self, timeout: float | None = None) -> None:
         if self._alive.acquire(timeout=-1 if timeout is None else timeout):
             self._alive.release()
+
+
+class HeldLock(Protocol):
+    def acquire(self, *, timeout: float) -> bool: ...
+    def release(self) -> None: ...
+
+
+def held_lock() -> HeldLock:
+    """Returns a lock on which the current thread or greenlet waits once, until any thread releases
+    it."""
+    if _patched("threading"):
+        return _HubLock()
+    lock = threading.Lock()
+    lock.acquire()
+    return lock
+
+
+class _HubLock:
+    """Before gevent 26.8, a lock that another thread releases does not wake its waiter."""
+
+    def __init__(self) -> None:
+        self._loop = sys.modules["gevent"].get_hub().loop
+        self._released = sys.modules["gevent.event"].Event()
+
+    def acquire(self, *, timeout: float) -> bool:
+        return bool(self._released.wait(timeout))
+
+    def release(self) -> None:
+        with suppress(ValueError):  # the waiter's thread has ended, and its hub is destroyed
+            self._loop.run_callback_threadsafe(self._released.set)
 
 
 def greenlet_starter() -> Callable[..., object] | None:

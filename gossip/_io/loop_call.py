@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Generic, TypeVar, cast
 
+from gossip._io.gevent_compat import held_lock
 from gossip.errors import ClosedError
 
 T = TypeVar("T")
@@ -34,8 +35,7 @@ class LoopCall(Generic[T]):
     _error: BaseException | None = None
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop, self._lock = loop, threading.Lock()
-        self._lock.acquire()
+        self._loop, self._lock = loop, held_lock()
         self._wake: Callable[[], object] = self._lock.release
 
     # On the loop.

@@ -406,3 +406,41 @@ def test_each_application_of_a_test_of_flask_gets_a_new_node_and_is_the_context(
             raise AssertionError("an app was taken for a Flask application")
     """
     run(FLASK, program)
+
+
+def test_under_gevent_the_nodes_thread_wakes_callers_and_greenlets_that_wait_to_log(run):
+    need("gevent")
+    patch = """
+        from _thread import allocate_lock
+        from gevent import monkey
+        may_return = allocate_lock()
+        monkey.patch_all()
+    """
+    program = """
+        import gevent, logging
+        hub, is_logging = gevent.get_hub(), gevent.event.Event()
+
+        class Slow(logging.Handler):
+            def emit(self, record):
+                if record.msg == "on the node's thread":
+                    hub.loop.run_callback_threadsafe(is_logging.set)
+                    may_return.acquire()
+
+        (log := logging.getLogger("shop")).addHandler(Slow())
+
+        @site.function(timeout=100)
+        async def logs(key: int) -> int:
+            log.error("on the node's thread")
+            return key
+
+        app.test_client().get("/")
+        may_return.acquire()
+        call = gevent.spawn(logs.at_owner, 7)
+        assert is_logging.wait(100)
+        waiter = gevent.spawn(log.error, "in a greenlet")
+        gevent.idle()
+        assert not waiter.ready()
+        may_return.release()
+        assert (call.get(timeout=100), waiter.get(timeout=100)) == (7, None)
+    """
+    run(patch, FLASK, INIT_APP, program)

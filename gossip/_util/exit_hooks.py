@@ -40,17 +40,17 @@ def _on_celery_shutdown(exitcode: int | None = None, **_: object) -> None:
     global _celery_failed
     # Only code 1 is a crash. Other codes mean a signal, or a worker that is being recycled.
     _celery_failed = exitcode == 1
-    _run()
+    run_exit_hooks()
 
 
-def _run() -> None:
+def run_exit_hooks() -> None:
     for handler in reversed(list(_handlers)):
         handler()
 
 
 class _RunHooksOnRelease:
     def __del__(self) -> None:
-        _run()
+        run_exit_hooks()
 
 
 atexit.register(id, _RunHooksOnRelease())

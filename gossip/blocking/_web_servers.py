@@ -17,19 +17,20 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import importlib
 import logging
 import os
-import socketserver
 import sys
 import threading
 import time
 import traceback
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any
 
+from gossip.blocking._patching import may_patch
 from gossip.errors import GossipError
 
-_DEVELOPMENT_SERVERS = ("django.core.servers.basehttp", "werkzeug.serving")
 _IMPORT_POLL_SECONDS = 0.02
 _RESPAWN_SECONDS = 1.0
 
@@ -40,8 +41,11 @@ _watched: set[Callable[..., None]] = set()
 def call_at_start(serve: Callable[[], None]) -> None:
     """Has each server that is imported by now call `serve`, which may block. Always pass the same
     function."""
+    if patches := may_patch():
+        _import_development_servers()
     for name, watch in _WATCHERS.items():
-        if name in sys.modules and watch not in _watched:
+        # uWSGI has a hook of its own.
+        if name in sys.modules and watch not in _watched and (patches or name == "uwsgi"):
             _watched.add(watch)
             try:
                 watch(sys.modules[name], serve)
@@ -54,7 +58,7 @@ def call_at_start(serve: Callable[[], None]) -> None:
 
 def call_at_stop(close: Callable[[], Awaitable[None]]) -> None:
     """Has uvicorn await `close` after its last request. Always pass the same function."""
-    if "uvicorn.server" in sys.modules and _watch_uvicorn_stop not in _watched:
+    if "uvicorn.server" in sys.modules and _watch_uvicorn_stop not in _watched and may_patch():
         _watched.add(_watch_uvicorn_stop)
         try:
             _watch_uvicorn_stop(sys.modules["uvicorn.server"], close)
@@ -74,7 +78,7 @@ def call_before_fork(close: Callable[[], None]) -> None:
 
         return pre_fork
 
-    if "gunicorn.config" in sys.modules:
+    if "gunicorn.config" in sys.modules and may_patch():
         sys.modules["gunicorn.config"].Config.pre_fork = property(get_hook)
 
 
@@ -190,20 +194,34 @@ def _watch_daphne(module: Any, serve: Callable[[], None]) -> None:
     module.Server.run = serve_and_run
 
 
-def _watch_development_servers(_module: Any, serve: Callable[[], None]) -> None:
-    # On their common base, because a command imports its server only after the application.
-    serve_forever = socketserver.BaseServer.serve_forever
+def _import_development_servers() -> None:
+    """A command or a script may import its server only after the application."""
+    with suppress(ImportError):
+        importlib.import_module("werkzeug.serving")
+    if "django" in sys.modules:
+        importlib.import_module("django.core.servers.basehttp")
+
+
+def _watch_django(module: Any, serve: Callable[[], None]) -> None:
+    _watch_development_server(module.WSGIServer, serve)
+
+
+def _watch_werkzeug(module: Any, serve: Callable[[], None]) -> None:
+    _watch_development_server(module.BaseWSGIServer, serve)
+
+
+def _watch_development_server(kind: Any, serve: Callable[[], None]) -> None:
+    serve_forever = kind.serve_forever
 
     @functools.wraps(serve_forever)
     def serve_first(server: Any, *args: Any, **kwargs: Any) -> None:
-        is_known = any(kind.__module__ in _DEVELOPMENT_SERVERS for kind in type(server).__mro__)
         # Without a reloader, a server in another thread is usually the live server of a test.
-        if is_known and (_is_main_thread() or _has_reloader()):
+        if _is_main_thread() or _has_reloader():
             _expect_no_successor()
             serve()
         serve_forever(server, *args, **kwargs)
 
-    socketserver.BaseServer.serve_forever = serve_first  # type: ignore[assignment, method-assign]
+    kind.serve_forever = serve_first
 
 
 def _expect_no_successor() -> None:
@@ -225,5 +243,6 @@ _WATCHERS = {
     "uwsgi": _watch_uwsgi,
     "uvicorn.server": _watch_uvicorn,
     "daphne.server": _watch_daphne,
-    "socketserver": _watch_development_servers,
+    "django.core.servers.basehttp": _watch_django,
+    "werkzeug.serving": _watch_werkzeug,
 }

@@ -41,6 +41,7 @@ from gossip._runtime.handles import subscriptions
 from gossip._runtime.handles.sync_iterator import SyncIterator
 from gossip._runtime.shutdown_signals import Stopped, ThreadShutdownSignals
 from gossip._util.docstrings import documented_by
+from gossip.blocking._rq import watch_rq
 from gossip.config import (
     DEFAULT_BIND,
     AcceptMember,
@@ -214,6 +215,7 @@ class Memberlist:
 
     def start(self: M, *, timeout: float | None = None) -> M:
         portal, node = self._portal, self._node
+        watch_rq()
         portal.start()
         try:
             portal.wait(timeout, lambda: wait_for(timeout, node.start(), "the start"), "the start")

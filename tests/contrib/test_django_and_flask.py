@@ -314,6 +314,48 @@ def test_a_server_without_the_wrapped_method_is_served_from_the_first_request(ru
     assert "does not know this version of daphne" in run(FLASK, program, INIT_APP, checks)
 
 
+@pytest.mark.parametrize("patch", [None, False])
+def test_a_setting_turns_all_patches_off_and_none_is_in_the_standard_library(run, patch):
+    need("gunicorn")
+    before = f"""
+        import socketserver, gunicorn.config, uvicorn.server, werkzeug.serving
+        import django.core.servers.basehttp
+
+        app.config["GOSSIP_PATCH"] = {patch}
+        classes = [
+            socketserver.BaseServer,
+            django.core.servers.basehttp.WSGIServer,
+            werkzeug.serving.BaseWSGIServer,
+            gunicorn.config.Config,
+            uvicorn.server.Server,
+        ]
+        before = [dict(vars(each)) for each in classes]
+    """
+    after = f"""
+        app.test_client().get("/")
+        app.extensions["gossip"].get()
+        changed = [dict(vars(each)) != old for each, old in zip(classes, before)]
+        assert changed == [False] + [{patch is None}] * 4, changed
+    """
+    run(FLASK, before, INIT_APP, after)
+
+
+def test_werkzeugs_server_starts_a_node_that_was_made_before_its_import(run):
+    program = """
+        import gossip, socketserver
+        node = gossip.ProcessNode()
+        import flask
+
+        def serve_forever(server, **_):
+            assert node._lazy.used
+            print("served", file=__import__("sys").stderr)
+
+        socketserver.BaseServer.serve_forever = serve_forever
+        flask.Flask("shop").run(port=0)
+    """
+    assert "served" in run(program)
+
+
 def test_gunicorns_master_is_no_member_and_outlives_a_replacement_that_cannot_start(run):
     need("gunicorn")
     program = """

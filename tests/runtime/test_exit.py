@@ -65,6 +65,26 @@ worker_process_shutdown.send(None, pid=os.getpid(), exitcode=0)
 os._exit(0)
 """
 
+RQ_JOB = """
+import rq
+nodes = []
+
+class Worker(rq.Worker):
+    execution = None
+
+    def __init__(self):
+        pass  # no Redis
+
+    def perform_job(self, *_):
+        nodes.append(start())
+        self.{outcome}()
+
+    def {outcome}(self):
+        assert nodes[0].alive()  # RQ saves the outcome first
+
+Worker().main_work_horse(None, None)
+"""
+
 
 def end_of(program, code=0):
     """Runs a program, and returns the class of the event that ends its membership."""
@@ -96,6 +116,16 @@ def test_only_a_normal_exit_is_a_leave(program, code, event):
 def test_a_child_of_celery_leaves_although_it_runs_no_exit_handlers():
     need("celery")
     assert end_of(CELERY_CHILD) is gossip.MemberLeft
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("outcome", ["success", "failure", "retry"])
+def test_the_process_of_a_job_of_rq_leaves_although_it_runs_no_exit_handlers(outcome):
+    need("rq")
+    import rq
+
+    assert hasattr(rq.Worker, method := f"handle_job_{outcome}")
+    assert end_of(RQ_JOB.format(outcome=method)) is gossip.MemberLeft
 
 
 @pytest.mark.slow

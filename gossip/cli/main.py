@@ -125,6 +125,12 @@ def one_line_errors() -> Iterator[None]:
     except (GossipError, OSError) as error:
         _drop_unwritable_output()
         raise to_click_exception(error) from error
+    except (AttributeError, ImportError, TypeError) as error:
+        from gossip._util.packages import OLDEST, version_advice
+
+        if not (advice := version_advice(*OLDEST)):
+            raise
+        raise click.ClickException(f"{type(error).__name__}: {error}{advice}") from error
 
 
 def _drop_unwritable_output() -> None:

@@ -26,7 +26,7 @@ from gossip.blocking.process_node import node_for_topics
 from gossip.contrib._channel_inboxes import Limits
 from gossip.contrib._channel_router import ChannelRouter
 
-require("channels", "4.2.1")
+require("channels")
 
 __all__ = ["GossipChannelLayer"]
 

@@ -31,7 +31,7 @@ from gossip._util.packages import require
 from gossip.blocking.process_node import registry_of
 from gossip.contrib._fastapi_limit import rate_limit
 
-require("fastapi", "0.95")
+require("fastapi")
 
 __all__ = ["RunningNode", "lifespan", "metrics", "rate_limit", "router", "running_node"]
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 import inspect
 import os
 from collections.abc import Callable, Mapping
+from importlib.util import find_spec
 from typing import Any
 
 import flask
@@ -22,11 +23,13 @@ import flask
 import gossip
 import gossip.blocking
 from gossip._app.execution.wrappers import in_own_context
-from gossip._util.packages import require
+from gossip._util.packages import install_hint, require
 from gossip.blocking.process_node import registry_of
 from gossip.contrib import _integration
 
-require("flask", "3")
+require("flask")
+if find_spec("blinker") is None:  # optional before Flask 2.3
+    raise ImportError(f"gossip-core needs the signals of Flask: {install_hint('blinker')}")
 
 __all__ = ["init_app", "metrics", "node"]
 

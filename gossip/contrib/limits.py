@@ -44,7 +44,7 @@ from gossip.blocking import process_node
 from gossip.blocking.lazy_node import StartedNode
 from gossip.blocking.process_node import ProcessNode
 
-require("limits", "5")
+require("limits")
 
 __all__ = ["AsyncGossipStorage", "GossipStorage"]
 

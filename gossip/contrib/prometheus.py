@@ -19,10 +19,16 @@ from prometheus_client.core import (
     HistogramMetricFamily,
     InfoMetricFamily,
 )
-from prometheus_client.registry import Collector
 
 import gossip
+from gossip._util.packages import require
 from gossip._version import version
+
+try:
+    from prometheus_client.registry import Collector
+except ImportError:
+    require("prometheus-client")
+    raise
 
 __all__ = ["GossipCollector"]
 

@@ -29,7 +29,7 @@ import gossip.blocking
 from gossip._util.packages import require
 from gossip.blocking.process_node import node_for_topics
 
-require("python-socketio", "5.16.1")
+require("python-socketio")
 
 __all__ = ["AsyncGossipManager", "GossipManager"]
 

@@ -107,6 +107,14 @@ async def test_the_pool_is_not_told_what_stands_in_a_url_to_check(answer, said) 
     assert (status, said in output, "secret" in output) == (ILL, True, False), output
 
 
+async def test_a_check_that_an_old_aiohttp_cannot_run_names_the_version(monkeypatch) -> None:
+    monkeypatch.setattr("aiohttp.TCPConnector", lambda: None)  # it lacks an argument
+    monkeypatch.setattr("importlib.metadata.version", lambda _: "3.11.18")
+    async with services("a") as a:
+        await a.register("web", check=HTTP("http://127.0.0.1:1/", interval=1))
+        await waiting.until(lambda: "needs aiohttp 3.12" in a.own_checks["service:web"].output)
+
+
 async def test_a_udp_check_fails_where_datagrams_are_refused() -> None:
     with socket.socket(type=socket.SOCK_DGRAM) as heard:
         heard.bind(("127.0.0.1", 0))

@@ -204,7 +204,7 @@ def test_under_flask_each_function_load_and_job_has_a_context_of_its_own(run):
     """
     checks = """
         assert threading.active_count() == 1
-        assert app.test_client().get("/").text == "ada"
+        assert app.test_client().get("/").data == b"ada"
         assert job_ran.wait(100)
         assert seen == [("shop", None, False)] * 3
         assert ended.count("nobody") >= 2
@@ -231,6 +231,18 @@ def test_flask_names_a_wrong_setting_and_does_not_warn_in_debug_mode(run):
         node.get()
     """
     assert "no key" not in run(FLASK, program)
+
+
+def test_flask_without_blinker_is_told_to_install_it(run):
+    program = """
+        import sys
+        sys.modules["blinker"] = None
+        try:
+            import gossip.contrib.flask
+        except ImportError as error:
+            print(error, file=sys.stderr)
+    """
+    assert run(FLASK, program).strip().endswith(" blinker")
 
 
 def test_a_forked_child_starts_a_node_of_its_own(run):

@@ -17,12 +17,12 @@ def test_every_extra_is_on_the_page_with_its_packages() -> None:
         r"^\| (`.*?) \| (.*?) \|", (ROOT / "docs/install.md").read_text(), re.MULTILINE
     )
     listed = {
-        extra: re.findall(r"`(.+?)`", cell)
+        extra: re.findall(r"`(.+?)` ?([\d.]*)", cell)
         for names, cell in rows
         for extra in re.findall(r"`(.+?)`", names)
     }
     for extra, packages in extras.items():
-        wanted = [re.split(r"[<>=]", package)[0] for package in packages]
+        wanted = [package.partition(",")[0].partition(">=")[::2] for package in packages]
         assert listed[extra] in (wanted, []), extra
 
 

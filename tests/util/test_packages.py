@@ -2,11 +2,18 @@
 
 import subprocess
 import sys
+import tomllib
+from pathlib import Path
 from unittest.mock import Mock
 
+import click
 import pytest
 
+import gossip
 from gossip._util import packages
+from gossip.agent.config.files import FileError, read
+from gossip.cli.main import one_line_errors
+from tests.support.processes import need
 
 
 def test_a_hint_names_the_interpreter_and_a_tool_that_can_install_there(monkeypatch, tmp_path):
@@ -23,7 +30,8 @@ def test_a_hint_names_the_interpreter_and_a_tool_that_can_install_there(monkeypa
 
 def test_a_hint_asks_no_import_hook(monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(sys, "meta_path", [Mock(**{"find_spec.side_effect": AssertionError})])
+        hook = Mock(["find_spec"], **{"find_spec.side_effect": AssertionError})
+        patch.setattr(sys, "meta_path", [hook])
         patch.delitem(sys.modules, "pip", raising=False)
         assert packages.install_hint("h2").endswith(" h2")
 
@@ -34,21 +42,24 @@ def test_a_hint_asks_no_import_hook(monkeypatch):
 )
 def test_versions_are_compared_as_numbers(monkeypatch, found, is_enough):
     monkeypatch.setattr("importlib.metadata.version", lambda _: found)
+    monkeypatch.setitem(packages.OLDEST, "some", "5.18")
     if is_enough:
-        packages.require("some", "5.18")
+        packages.require("some")
     else:
         with pytest.raises(ImportError, match=f"needs some 5.18 or later, not {found}"):
-            packages.require("some", "5.18")
+            packages.require("some")
 
 
 @pytest.mark.slow
 def test_each_adapter_asks_for_the_version_of_its_extra():
+    need("django", "flask")
     program = """
 import importlib, importlib.metadata, re, sys, tomllib
 import channels.layers, fastapi, limits, socketio
 extras = tomllib.load(open(sys.argv[1], "rb"))["project"]["optional-dependencies"]
 importlib.metadata.version = lambda _: "0.1"
-for name in "channels", "django", "fastapi", "limits", "socketio":
+del importlib.import_module("prometheus_client.registry").Collector  # as before 0.14
+for name in "channels", "django", "fastapi", "flask", "limits", "prometheus", "socketio":
     try:
         importlib.import_module(f"gossip.contrib.{name}")
     except ImportError as error:
@@ -56,4 +67,44 @@ for name in "channels", "django", "fastapi", "limits", "socketio":
 """
     project = __file__.replace("tests/util/test_packages.py", "pyproject.toml")
     said = subprocess.check_output([sys.executable, "-P", "-c", program, project], text=True)
-    assert said.split() == ["True"] * 5
+    assert said.split() == ["True"] * 7
+
+
+def test_the_oldest_versions_are_the_bounds_of_the_extras():
+    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+    extras = project["optional-dependencies"].values()
+    bounds = {each.partition(",")[0] for extra in extras for each in extra}
+    assert {f"{name}>={version}" for name, version in packages.OLDEST.items()} <= bounds
+
+
+@pytest.fixture
+def make_old(monkeypatch):
+    def make_old(package, module):
+        __import__(module)
+        version = lambda name: "0.1" if name == package else "999"  # noqa: E731
+        monkeypatch.setattr("importlib.metadata.version", version)
+        return f"needs {package} {packages.OLDEST[package]} or later, not 0.1"
+
+    return make_old
+
+
+def test_a_command_that_fails_beside_an_old_package_names_the_version_and_else_its_bug(make_old):
+    make_old("h2", "aiohttp")
+    with pytest.MonkeyPatch.context() as patched:
+        patched.delitem(sys.modules, "h2", raising=False)  # it is old, but was not used
+        with pytest.raises(AttributeError), one_line_errors():
+            raise AttributeError
+    advice = make_old("aiohttp", "aiohttp")
+    with pytest.raises(click.ClickException, match=f"no such name; .*{advice}"), one_line_errors():
+        raise AttributeError("no such name")
+
+
+def test_a_rejected_cron_expression_names_an_old_parser(make_old):
+    with pytest.raises(gossip.ArgumentError, match=make_old("cronsim", "cronsim")):
+        gossip.App("site").every("* *")
+
+
+def test_a_rejected_file_names_an_old_parser(make_old, tmp_path):
+    (path := tmp_path / "agent.hcl").write_text("node_name = = 1")
+    with pytest.raises(FileError, match=make_old("python-hcl2", "hcl2")):
+        read(path)

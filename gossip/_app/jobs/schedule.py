@@ -6,7 +6,7 @@ import time
 from datetime import UTC, datetime, timedelta, tzinfo
 
 from gossip._app import limits
-from gossip._util.packages import install_hint
+from gossip._util.packages import install_hint, version_advice
 from gossip.errors import ArgumentError, WrongTypeError
 
 _NICKNAMES = {
@@ -64,7 +64,8 @@ class Schedule:
         try:
             next(CronSim(self._cron, self.as_datetime(now())))
         except CronSimError as error:
-            raise ArgumentError(f"{self._cron!r} is not a cron expression: {error}") from None
+            text = f"{self._cron!r} is not a cron expression: {error}{version_advice('cronsim')}"
+            raise ArgumentError(text) from None
         except StopIteration:
             raise ArgumentError(f"the cron expression {self._cron!r} never matches") from None
 

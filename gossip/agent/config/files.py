@@ -13,6 +13,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any, TypeAlias
 
+from gossip._util.packages import version_advice
 from gossip._util.text import decode_text
 from gossip.agent.config import hcl
 from gossip.agent.config.diagnostics import Diagnostics
@@ -119,7 +120,8 @@ def read(path: Path) -> ConfigFile:
     try:
         return ConfigFile(path, text, *_parse(path.suffix.lower(), text))
     except ParseError as fault:
-        raise FileError(f"{path}, line {fault.line}", _explain_error(text, fault)) from None
+        problem = _explain_error(text, fault) + version_advice("python-hcl2")
+        raise FileError(f"{path}, line {fault.line}", problem) from None
 
 
 def _parse(suffix: str, text: str) -> tuple[Mapping[str, Any], bool]:

@@ -18,7 +18,7 @@ import gossip
 from gossip._util.packages import require
 from gossip.contrib import _integration
 
-require("django", "4.2")
+require("django")
 
 __all__ = ["metrics", "node"]
 

@@ -113,8 +113,11 @@ class _App:
             raise gossip.TimeoutExpired(f"no member counted a hit within {_TIMEOUT_SECONDS:g} s")
         return outcome
 
-    async def clear(self, running: RateLimits, key: str | None) -> int:
+    def forget_last_hit(self) -> None:
         self._last = None
+
+    async def clear(self, running: RateLimits, key: str | None) -> int:
+        self.forget_last_hit()
         if key is None:
             return await running.clear_all(_TIMEOUT_SECONDS)
         await running.clear(_rate(1, 1, False, _TIMEOUT_SECONDS), key)

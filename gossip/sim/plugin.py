@@ -10,8 +10,10 @@ pluggy. So it uses only what all versions have: no stash, and no new-style hook 
 
 from __future__ import annotations
 
+import sys
 import zlib
 from collections.abc import Callable, Generator
+from contextlib import nullcontext
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 import pytest
@@ -71,6 +73,15 @@ def gossip_isolated(monkeypatch: pytest.MonkeyPatch) -> None:
     for variable, value in isolated_environment().items():
         monkeypatch.setenv(variable, value)
     monkeypatch.setenv("_GOSSIP_ISOLATED", "1")  # a stopping app waits for no successor
+
+
+@pytest.fixture(autouse=True)
+def _gossip_django() -> Generator[None, None, None]:
+    """Under `gossip.contrib.django`, what a test leaves in limits and caches ends with it. pytest
+    sets up the fixtures of wider scopes before this one, and the test's own after it."""
+    isolation = sys.modules.get("gossip.contrib.django._isolation")
+    with nullcontext() if isolation is None else isolation.isolated():
+        yield
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -171,6 +171,103 @@ def test_in_a_test_of_django_functions_see_its_transaction_and_no_job_runs(run):
     assert "no key" not in run(DJANGO, program)
 
 
+SHARED = """
+import gossip.blocking, gossip.contrib.limits, limits
+from gossip.contrib.django import node
+
+site, loads = gossip.blocking.App("site"), []
+logins = site.limit("logins", 10, per=3600, timeout=100)
+storage, KEY = limits.storage.storage_from_string("gossip://"), limits.parse("9/hour").key_for()
+
+@site.cache(ttl=3600, timeout=100)
+def value(key: str) -> int:
+    loads.append(key)
+    return len(loads)
+
+def prepare():
+    logins.take("ada", cost=3)
+    value.drop("none")  # returns once the cache stores values
+    return value.get("wide")
+
+def check(wide):
+    assert (logins.take("ada").remaining, logins.take("bob").remaining) == (6, 9)
+    assert (storage.get(KEY), storage.incr(KEY, 3600)) == (0, 1)
+    assert value.get("wide") == wide
+    count = len(loads)
+    assert value.get("own") == value.get("own") == count + 1
+"""
+
+UNITTEST = """
+from django.test import TestCase, TransactionTestCase
+from shared import check, logins, node, prepare
+
+class A(TestCase):  # its first test starts the node, and its second cleans up by itself
+    def test_1(self):
+        assert logins.take("bob").remaining == 9
+
+    def test_2(self):
+        self.addCleanup(node.close)
+        self.test_1()
+
+class B(TestCase):
+    @classmethod
+    def setUpTestData(cls):
+        cls.addClassCleanup(node.close)
+        cls.wide = prepare()
+
+    test_1 = test_2 = lambda self: check(self.wide)
+
+class C(TransactionTestCase):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.wide = prepare()
+
+    test_1 = test_2 = lambda self: check(self.wide)
+"""
+
+PYTEST = """
+import django, pytest
+django.setup()
+from shared import check, logins, prepare
+
+prepare = pytest.fixture(scope="module")(prepare)
+
+@pytest.fixture(autouse=True)
+def own():
+    assert logins.take("eve").remaining == 9
+
+@pytest.mark.parametrize("again", range(2))
+def test_function(prepare, again):
+    check(prepare)
+"""
+
+
+@pytest.mark.parametrize(
+    ("tests", "command", "result"),
+    [
+        pytest.param(UNITTEST, "django test", "Ran 6 tests", id="django"),
+        pytest.param(PYTEST, "pytest -p gossip.sim.plugin", "2 passed", id="pytest"),
+    ],
+)
+def test_what_a_test_of_django_leaves_in_limits_and_caches_ends_and_that_of_its_class_stays(
+    run, tmp_path, tests, command, result
+):
+    (tmp_path / "shared.py").write_text(SHARED)
+    (tmp_path / "test_site.py").write_text(tests)
+    (tmp_path / "settings.py").write_text(
+        'SECRET_KEY, INSTALLED_APPS = "x", ["gossip.contrib.django"]\n'
+        'DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}}'
+    )
+    program = f"""
+        import os, runpy, sys
+        os.environ.update(DJANGO_SETTINGS_MODULE="settings", PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+        sys.argv, sys.stdout = {command.split()}, sys.stderr
+        runpy.run_module(sys.argv[0], run_name="__main__")
+    """
+    assert result in run(program)
+
+
 def test_under_flask_each_function_load_and_job_has_a_context_of_its_own(run):
     program = """
         import gossip.contrib.flask, gossip.contrib.limits, limits

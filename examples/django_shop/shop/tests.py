@@ -2,14 +2,12 @@
 
 from django.test import TestCase
 
-from gossip.contrib.django import node
 from shop.models import Product
 from shop.shared import set_price
 
 
 class ShopTest(TestCase):
     def setUp(self) -> None:
-        self.addCleanup(node.close)  # forgets cached values, and the counts of limits
         Product.objects.create(name="tea", cents=300)
 
     def test_a_new_price_replaces_the_cached_one(self) -> None:

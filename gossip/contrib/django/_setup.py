@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import sys
 from collections.abc import Mapping
 from typing import Any
@@ -17,7 +18,7 @@ from gossip._app import registry
 from gossip._app.execution.wrappers import in_own_context
 from gossip.contrib import _integration
 from gossip.contrib._integration import node
-from gossip.contrib.django import _connections
+from gossip.contrib.django import _connections, _isolation
 
 
 class _Django:
@@ -47,6 +48,10 @@ def install() -> None:
         _adopt(app)
     request_started.connect(_on_request)
     connection_created.connect(_connections.remember)
+    if _Django().is_testing():
+        importlib.import_module("django.test")
+    _isolation.watch_tests()
+    connection_created.connect(_isolation.watch_tests)  # another command may run tests, too
     checks.register(_check_key, checks.Tags.security, deploy=True)
 
 

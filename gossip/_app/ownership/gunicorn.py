@@ -1,7 +1,10 @@
-"""What a worker of gunicorn can find out about its replacement, without a hook.
+"""What a worker of gunicorn or uWSGI can find out about its replacement, without a hook.
 
-At SIGHUP the master forks the new workers, and then stops the old ones. The new ones join the pool
+At SIGHUP gunicorn forks the new workers, and then stops the old ones. The new ones join the pool
 only after they have imported the application, but the old ones can see their processes at once.
+
+uWSGI replaces a worker only after its exit. In a chain reload, it may stop a worker before the node
+of the previous new worker has started.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from typing import Any
 
 
 class Siblings:
-    """The other workers of this worker's master. Knows nothing outside gunicorn, or without
+    """The other workers of this worker's master. Knows nothing under other servers, or without
     Linux's /proc."""
 
     def __init__(self) -> None:
@@ -27,11 +30,17 @@ class Siblings:
     def _ages(self) -> dict[int, float] | None:
         """The seconds since the fork of each, by process ID. The master collects a worker that has
         ended only some time later, so those are left out."""
-        if (master := self._master) is not None:
-            with suppress(OSError):
-                children = Path(f"/proc/{master}/task/{master}/children").read_text()
-                others = {*map(int, children.split())} - {os.getpid()}
+        with suppress(OSError):
+            if (workers := self._processes()) is not None:
+                others = workers - {os.getpid()}
                 return {each: age for each in others if (age := _age(each)) is not None}
+        return None
+
+    def _processes(self) -> set[int] | None:
+        if (master := self._master) is not None:
+            return {*map(int, Path(f"/proc/{master}/task/{master}/children").read_text().split())}
+        if (uwsgi := _uwsgi()) is not None and uwsgi.masterpid():
+            return {each["pid"] for each in uwsgi.workers()}
         return None
 
     def age_of_newest(self) -> float | None:
@@ -40,14 +49,20 @@ class Siblings:
         return min((ages[each] for each in ages.keys() - self._at_start), default=None)
 
     def is_replaced_after_its_exit(self) -> bool:
-        """Whether this is the only worker, and stops because of `--max-requests`."""
+        """Under gunicorn: whether this is the only worker, and stops for `--max-requests`."""
         if self._worker is None:
-            return False
+            return _uwsgi() is not None
         # Uvicorn's worker leaves the counting to its server, which handles SIGTERM.
         server = getattr(signal.getsignal(signal.SIGTERM), "__self__", None)
         state = getattr(server, "server_state", None)
         requests: int = getattr(state, "total_requests", self._worker.nr)
         return bool(requests >= self._worker.max_requests) and self._ages() == {}
+
+
+def _uwsgi() -> Any:
+    """uWSGI's module, in one of its workers."""
+    uwsgi: Any = sys.modules.get("uwsgi")
+    return uwsgi if hasattr(uwsgi, "worker_id") and uwsgi.worker_id() else None
 
 
 def _worker() -> Any:

@@ -1,0 +1,78 @@
+"""Reloads and stops of a real uWSGI."""
+
+import asyncio
+import os
+import sys
+from pathlib import Path
+
+import httpx
+import pytest
+
+import gossip
+from tests.support.nodes import SECONDS_MAX
+from tests.support.processes import need, running
+from tests.support.waiting import until
+
+pytestmark = [
+    pytest.mark.sockets(runs=1),
+    pytest.mark.slow,
+    pytest.mark.usefixtures("gossip_isolated"),
+]
+
+SITE = """
+import os, pathlib, time
+import gossip.blocking, gossip._app.limits
+
+gossip._app.limits.SUCCESSOR_SECONDS = 3600  # so a wait ends with a warning
+site, views = gossip.blocking.App("site"), {}
+
+@site.function(handover=views, timeout=100)
+def count(page: str) -> int:
+    views[page] = views.get(page, 0) + 1
+    return views[page]
+
+def application(environ, start_response):
+    start_response("200 OK", [])
+    return [b"%d" % sum(map(count.at_owner, "abcdefghij"))]
+
+class Late(gossip.ProcessNode):
+    def _serve(self):
+        # uWSGI already counts this worker as ready, and goes on to stop the next.
+        while os.path.exists("hold"):
+            time.sleep(0.02)
+        super()._serve()
+        pathlib.Path(f"serves-{os.getpid()}").touch()
+
+(node := Late()).add(site)
+"""
+
+
+async def test_a_chain_reload_keeps_the_state_and_a_stop_waits_for_no_successor(tmp_path):
+    need("pyuwsgi")
+    (tmp_path / "wsgi.py").write_text(SITE)
+    (chain := tmp_path / "chain").touch()
+    (log := tmp_path / "log").touch()
+    options = "--master --die-on-term --workers 2 --lazy-apps --touch-chain-reload chain"
+    options += " --http-socket ./http --wsgi-file wsgi.py --logto log"
+    variables = os.environ | {"PYTHONPATH": str(Path(gossip.__file__).parents[1])}
+    del variables["_GOSSIP_ISOLATED"]  # with it, no worker would wait
+    command = sys.executable, "-c", "import pyuwsgi; pyuwsgi.run()", *options.split()
+    transport = httpx.AsyncHTTPTransport(uds=str(tmp_path / "http"))
+
+    def have_served(workers):
+        return until(lambda: len([*tmp_path.glob("serves-*")]) == workers, SECONDS_MAX, 0.05)
+
+    with running(*command, cwd=tmp_path, env=variables, start_new_session=True) as server:
+        async with httpx.AsyncClient(transport=transport, timeout=SECONDS_MAX) as client:
+            await have_served(2)
+            assert (await client.get("http://site/")).text == "10"
+            (tmp_path / "hold").touch()
+            os.utime(chain, (later := chain.stat().st_mtime + 10, later))
+            await until(lambda: log.read_text().count("Gracefully killing") == 2, SECONDS_MAX, 0.05)
+            (tmp_path / "hold").unlink()
+            await have_served(4)
+            assert (await client.get("http://site/")).text == "20"
+        server.terminate()
+        await asyncio.to_thread(server.wait, SECONDS_MAX)
+    assert "no member took over" in log.read_text()
+    assert "did not drain" not in log.read_text()

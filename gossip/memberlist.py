@@ -344,7 +344,8 @@ class Memberlist:
         """Apps hand over their keys while their node is still a member. Only a `Node` has any."""
 
     def _seconds_to_stop_apps(self) -> float:
-        """Above 0 while apps would wait for workers that are starting. Any thread may call this."""
+        """Above 0 with `drain_timeout`, or while apps would wait for workers that are starting. Any
+        thread may call this."""
         return 0.0
 
     async def _leave(self, driver: Driver) -> None:

@@ -195,7 +195,9 @@ class Node(Memberlist):
             await asyncio.gather(*(app.stop() for app in self._apps.values()))
 
     def _seconds_to_stop_apps(self) -> float:
-        return max((app.extra_seconds() for app in self._apps.copy().values()), default=0.0)
+        given = self.config.drain_timeout
+        chosen = given + limits.LOOP_END_SECONDS if given else 0.0  # the leave follows the drain
+        return max([chosen, *(app.extra_seconds() for app in self._apps.copy().values())])
 
     def _describe(self, key: str | None) -> dict[str, object]:
         apps = {name: app.describe(key) for name, app in self._apps.items()}

@@ -48,6 +48,7 @@ class NodeTuning(Tuning, total=False):
     state_restart_grace: float
     topics: bool
     store: str | PurePath | None
+    drain_timeout: float | None
 
 
 class NodeFields(ConfigFields, NodeTuning, total=False):
@@ -96,7 +97,9 @@ _COALESCING_PAIRS = (
     user_event_buffer="Events and queries",
     broadcast_timeout="Members",
 )
-@added_fields({2: "state state_path", 3: "topics", 4: "state_restart_grace", 5: "store"})
+@added_fields(
+    {2: "state state_path", 3: "topics", 4: "state_restart_grace", 5: "store", 6: "drain_timeout"}
+)
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False, repr=False)
 class NodeConfig(Config):
     """The settings of a `Node`: those of `Config`, plus Serf's under Serf's names and defaults.
@@ -175,6 +178,12 @@ class NodeConfig(Config):
         "shared records of `state` through restarts. The default comes from GOSSIP_STORE, if that "
         "is set; '' means no store",
     ] = field(default=None, repr=False)
+    drain_timeout: Annotated[
+        float | None,
+        Seconds(1, DAY, core=False, optional=True),
+        "how long a stopping app may take to finish its calls and jobs, and to hand over its keys. "
+        "None means 20 s, or 10 s for a blocking node that leaves at exit",
+    ] = None
 
     user_event_buffer: Annotated[
         int,

@@ -99,7 +99,7 @@ class Feature(Generic[D]):
 
     async def drain(self) -> None:
         """Called after the block of `App.run`, to finish work and hand over state. It is cancelled
-        after 20 s, and skipped if the node is already closed."""
+        after `drain_timeout`, and skipped if the node is already closed."""
 
     def close(self) -> None:
         """Called last, to release resources. By then the app's tasks are cancelled, and the

@@ -165,7 +165,8 @@ class RunningApp:
         return [each for each in apps if isinstance(each, RunningApp) and each._stopping]
 
     async def _drain(self) -> None:
-        app, seconds = self.context, max(limits.DRAIN_SECONDS, self.extra_seconds())
+        app = self.context
+        seconds = max(app.node.config.drain_timeout or limits.DRAIN_SECONDS, self.extra_seconds())
         patient_until = app.loop.time() + seconds - limits.TRANSFER_SECONDS
         try:
             async with asyncio.timeout(seconds):
@@ -188,7 +189,7 @@ class RunningApp:
                         break  # otherwise the successor has stopped too
                 await app.flush()
         except TimeoutError:
-            app.warn(f"did not drain within {seconds:.0f} s")
+            app.warn(f"did not drain within {seconds:.0f} s; `drain_timeout` sets this time")
 
     def close(self) -> None:
         app = self.context

@@ -64,6 +64,34 @@ async def test_a_stop_gives_a_call_20_seconds(world, caplog):
     assert "did not drain within 20 s" in caplog.text
 
 
+@pytest.mark.parametrize("drain_timeout", [5, 120])
+@gossip.sim.test(seeds=1)
+async def test_drain_timeout_sets_the_time_that_a_stop_gives_a_call(world, drain_timeout):
+    def declare(app, worker):
+        worker.settings, worker.exports = {"drain_timeout": drain_timeout}, {}
+
+        @app.function(timeout=100, handover=worker.exports, handover_type=dict[int, str])
+        async def export(key: int) -> None:
+            worker.exports[key] = "begun"
+            await asyncio.sleep(60)
+            worker.exports[key] = "done"
+
+        worker.export = export
+
+    pool = Pool(world, declare)
+    stays, stops = await pool.add(2)
+    calls = [on(stays, stays.export.at_owner(key)) for key in range(20)]
+    await world.until(lambda: len(stays.exports) + len(stops.exports) == 20)
+    assert stops.exports
+    began = world.now
+    await pool.stop(stops)
+    assert world.now - began == pytest.approx(min(drain_timeout, 60), abs=2)
+    outcomes = await asyncio.gather(*calls, return_exceptions=True)
+    assert any(outcomes) == (drain_timeout < 60)
+    if drain_timeout > 60:
+        assert stays.exports == dict.fromkeys(range(20), "done")
+
+
 def test_only_a_worker_that_was_forked_later_has_an_age(monkeypatch):
     monkeypatch.setattr(gunicorn, "_master", os.getpid)
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE):

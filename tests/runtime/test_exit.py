@@ -85,6 +85,21 @@ class Worker(rq.Worker):
 Worker().main_work_horse(None, None)
 """
 
+CALL_RUNS_AT_EXIT = """
+import asyncio, threading, gossip.blocking, gossip._io.limits
+gossip._io.limits.LOOP_END_SECONDS = 0.1  # what the exit gets without the setting
+site, began = gossip.blocking.App("site"), threading.Event()
+
+@site.function(timeout=60)
+async def export() -> None:
+    began.set()
+    await asyncio.sleep(1)
+
+site.start(node := start(drain_timeout=50))
+threading.Thread(target=export.at, args=["program"], daemon=True).start()
+began.wait()
+"""
+
 
 def end_of(program, code=0):
     """Runs a program, and returns the class of the event that ends its membership."""
@@ -104,6 +119,7 @@ def end_of(program, code=0):
         pytest.param("start()", 0, gossip.MemberLeft, id="forgotten"),
         pytest.param("node = start(); 1 / 0", 1, gossip.MemberFailed, id="exception"),
         pytest.param(SURVIVES_AN_ERROR, 0, gossip.MemberLeft, id="caught-exception"),
+        pytest.param(CALL_RUNS_AT_EXIT, 0, gossip.MemberLeft, id="drain-timeout"),
         pytest.param(FORKS, 0, gossip.MemberFailed, id="only-a-child-exits"),
         pytest.param(ON_A_DAEMON_THREAD, 0, gossip.MemberLeft, id="daemon-thread"),
     ],

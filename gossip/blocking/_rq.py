@@ -8,8 +8,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from gossip._io.patching import may_patch
 from gossip._util.exit_hooks import run_exit_hooks
-from gossip.blocking._patching import may_patch
 
 _SAVE_THE_OUTCOME = "handle_job_success", "handle_job_failure", "handle_job_retry"
 

@@ -28,7 +28,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any
 
-from gossip.blocking._patching import may_patch
+from gossip._io.patching import may_patch
 from gossip.errors import GossipError
 
 _IMPORT_POLL_SECONDS = 0.02

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import Any, Protocol
 
 import gossip
+from gossip._io import patching
 from gossip._io.env_defaults import isolated_environment
-from gossip.blocking import _patching
 from gossip.blocking.process_node import ProcessNode, shared_config
 
 NO_KEY = "gossip has no key, so every user of this machine can call the functions of its apps"
@@ -47,8 +47,8 @@ class IntegrationNode(ProcessNode):
 
     def _install(self, framework: Framework) -> None:
         node_config(framework.settings())  # a wrong setting stops every command at once
-        if (patch := framework.settings().get(_patching.VARIABLE)) not in (None, ""):
-            os.environ[_patching.VARIABLE] = str(patch)
+        if (patch := framework.settings().get(patching.VARIABLE)) not in (None, ""):
+            os.environ[patching.VARIABLE] = str(patch)
         self._framework = framework
         self._become_default()
         self._start_with_servers()
@@ -97,7 +97,7 @@ def node_config(settings: Mapping[str, Any], ignored: tuple[str, ...] = ()) -> g
     given = {
         name.removeprefix(_PREFIX).lower(): value
         for name, value in settings.items()
-        if name.startswith(_PREFIX) and name != _patching.VARIABLE and value not in (None, "")
+        if name.startswith(_PREFIX) and name != patching.VARIABLE and value not in (None, "")
     }
     if isinstance(seeds := given.get("seeds"), str):
         given["seeds"] = re.split(r"[\s,]+", seeds.strip(" ,"))

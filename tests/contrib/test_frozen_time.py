@@ -1,7 +1,7 @@
 """Tests of a site that freeze or shift the clock."""
 
 import asyncio
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from datetime import UTC, datetime
 
 import pytest
@@ -13,6 +13,7 @@ import gossip.blocking
 from gossip.contrib.fastapi import lifespan
 from tests.support.nodes import SECONDS_MAX
 from tests.support.processes import need
+from tests.support.waiting import nothing_happens
 
 pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("gossip_isolated")]
 
@@ -32,8 +33,7 @@ def declare(site):
 
     @site.function(handover=views, timeout=SECONDS_MAX)
     async def count(page: str) -> int:
-        with suppress(TimeoutError):  # the loop's timers run
-            await asyncio.wait_for(asyncio.Event().wait(), 0.001)
+        await nothing_happens(asyncio.Future(), seconds=0.001)  # the loop's timers run
         views[page] = views.get(page, 0) + 1
         return views[page]
 

@@ -111,6 +111,10 @@ EXCEPTIONS: Mapping[str, tuple[str, str]] = {
         "contrib/fastapi.py contrib/flask.py contrib/django/_setup.py",
         "_app.registry _app.execution.wrappers",
     ),
+    "a test of Django rolls back the counts of limits and the values of caches": (
+        "contrib/django/_isolation.py",
+        "_app.cache.feature _app.rate_limit.feature _app.running",
+    ),
     "`gossip store` opens a store without a node": ("cli/store.py", "_store"),
     "a restore compares checksums with other members by an internal query": (
         "_admin/intention_sync.py",

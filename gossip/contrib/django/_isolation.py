@@ -12,7 +12,7 @@ from gossip._app.cache.feature import Caches
 from gossip._app.rate_limit.feature import RateLimits
 from gossip._app.running import RunningApp
 from gossip._io import clock
-from gossip.blocking._patching import may_patch
+from gossip._io.patching import may_patch
 from gossip.contrib._integration import node
 from gossip.errors import ClosedError
 

@@ -1,7 +1,8 @@
 """Tests of a site that freeze or shift the clock."""
 
 import asyncio
-from contextlib import contextmanager
+import threading
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 
 import pytest
@@ -81,3 +82,21 @@ def test_workers_start_serve_and_stop_in_frozen_time_and_outlive_it(frozen, work
             with worker() as use_second:
                 use_second(3)
         use_first(4)
+
+
+@pytest.mark.slow
+def test_a_get_behind_a_load_that_hangs_times_out_in_frozen_time(frozen, monkeypatch):
+    monkeypatch.setattr("gossip._app.limits.DROPPED_LOADS_MAX", 0)
+    site, may_return = gossip.blocking.App("site"), threading.Event()
+
+    @site.cache(ttl=3600, timeout=0.05)
+    def hangs() -> bool:
+        return may_return.wait(SECONDS_MAX)
+
+    with gossip.blocking.Node() as node, site.run(node), frozen:
+        for _ in range(2):  # the second waits for the end of the dropped load
+            with pytest.raises(gossip.TimeoutExpired):
+                hangs.get()
+            with suppress(gossip.TimeoutExpired):
+                hangs.drop()
+        may_return.set()

@@ -13,6 +13,7 @@ from gossip._app import limits
 from gossip._app.cache.spec import CacheSpec
 from gossip._app.context import AppContext
 from gossip._app.metrics import Histogram
+from gossip._io import clock
 from gossip.errors import ClosedError, GossipError, NoRoomError, TimeoutExpired
 
 
@@ -84,7 +85,7 @@ class ValueStore:
     async def load(self, key: object) -> Entry:
         """Starts a load or joins one. A caller that is cancelled only stops waiting."""
         self.misses += 1
-        deadline = time.monotonic() + self._spec.timeout
+        deadline = clock.monotonic() + self._spec.timeout
         load = self._loads.get(key)
         if load is not None and (load.outdated or load.expires <= time.monotonic()):
             await self._outwait(key, load, deadline)
@@ -119,7 +120,7 @@ class ValueStore:
         A dropped load gets only a moment, since it may hang."""
         patience = min(limits.DROPPED_LOAD_SECONDS, self._spec.timeout / 4)
         while not load.task.done() and self._loads.get(key) is load:
-            if (left := deadline - time.monotonic()) <= 0:
+            if (left := deadline - clock.monotonic()) <= 0:
                 raise self._timed_out()
             await asyncio.wait([load.task], timeout=min(patience, left))
             has_room = self._abandoned[key] < limits.DROPPED_LOADS_MAX
@@ -143,7 +144,7 @@ class ValueStore:
             raise ClosedError(f"app {self._app.name} has stopped")
 
     async def _wait(self, load: _Load, deadline: float) -> Entry | BaseException:
-        await asyncio.wait([load.task], timeout=deadline - time.monotonic())
+        await asyncio.wait([load.task], timeout=deadline - clock.monotonic())
         if not load.task.done():
             raise self._timed_out()
         self._require_open()

@@ -38,13 +38,13 @@ from gossip._app.rate_limit.feature import RateLimits
 from gossip._app.rate_limit.limit import check_rate
 from gossip._app.rate_limit.takes import Outcome, Rate
 from gossip._app.registry import Registry
-from gossip._io import fork_safety
+from gossip._io import clock, fork_safety
 from gossip._util.packages import require
 from gossip.blocking import process_node
 from gossip.blocking.lazy_node import StartedNode
 from gossip.blocking.process_node import ProcessNode
 
-require("limits", "5.8")
+require("limits")
 
 __all__ = ["AsyncGossipStorage", "GossipStorage"]
 
@@ -101,20 +101,23 @@ class _App:
 
     def recall(self, key: str) -> Outcome | None:
         last = self._last
-        if last and last[0] == key and time.monotonic_ns() < last[1] + _REUSE_NS:
+        if last and last[0] == key and clock.monotonic_ns() < last[1] + _REUSE_NS:
             return last[2]
         return None
 
     def record(self, key: str, cost: int, outcome: Outcome | None) -> Outcome:
         """Remembers the outcome of a hit, and returns it. Raises TimeoutExpired if it is None."""
         if cost:
-            self._last = outcome and (key, time.monotonic_ns(), outcome)
+            self._last = outcome and (key, clock.monotonic_ns(), outcome)
         if outcome is None:
             raise gossip.TimeoutExpired(f"no member counted a hit within {_TIMEOUT_SECONDS:g} s")
         return outcome
 
-    async def clear(self, running: RateLimits, key: str | None) -> int:
+    def forget_last_hit(self) -> None:
         self._last = None
+
+    async def clear(self, running: RateLimits, key: str | None) -> int:
+        self.forget_last_hit()
         if key is None:
             return await running.clear_all(_TIMEOUT_SECONDS)
         await running.clear(_rate(1, 1, False, _TIMEOUT_SECONDS), key)

@@ -171,6 +171,103 @@ def test_in_a_test_of_django_functions_see_its_transaction_and_no_job_runs(run):
     assert "no key" not in run(DJANGO, program)
 
 
+SHARED = """
+import gossip.blocking, gossip.contrib.limits, limits
+from gossip.contrib.django import node
+
+site, loads = gossip.blocking.App("site"), []
+logins = site.limit("logins", 10, per=3600, timeout=100)
+storage, KEY = limits.storage.storage_from_string("gossip://"), limits.parse("9/hour").key_for()
+
+@site.cache(ttl=3600, timeout=100)
+def value(key: str) -> int:
+    loads.append(key)
+    return len(loads)
+
+def prepare():
+    logins.take("ada", cost=3)
+    value.drop("none")  # returns once the cache stores values
+    return value.get("wide")
+
+def check(wide):
+    assert (logins.take("ada").remaining, logins.take("bob").remaining) == (6, 9)
+    assert (storage.get(KEY), storage.incr(KEY, 3600)) == (0, 1)
+    assert value.get("wide") == wide
+    count = len(loads)
+    assert value.get("own") == value.get("own") == count + 1
+"""
+
+UNITTEST = """
+from django.test import TestCase, TransactionTestCase
+from shared import check, logins, node, prepare
+
+class A(TestCase):  # its first test starts the node, and its second cleans up by itself
+    def test_1(self):
+        assert logins.take("bob").remaining == 9
+
+    def test_2(self):
+        self.addCleanup(node.close)
+        self.test_1()
+
+class B(TestCase):
+    @classmethod
+    def setUpTestData(cls):
+        cls.addClassCleanup(node.close)
+        cls.wide = prepare()
+
+    test_1 = test_2 = lambda self: check(self.wide)
+
+class C(TransactionTestCase):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.wide = prepare()
+
+    test_1 = test_2 = lambda self: check(self.wide)
+"""
+
+PYTEST = """
+import django, pytest
+django.setup()
+from shared import check, logins, prepare
+
+prepare = pytest.fixture(scope="module")(prepare)
+
+@pytest.fixture(autouse=True)
+def own():
+    assert logins.take("eve").remaining == 9
+
+@pytest.mark.parametrize("again", range(2))
+def test_function(prepare, again):
+    check(prepare)
+"""
+
+
+@pytest.mark.parametrize(
+    ("tests", "command", "result"),
+    [
+        pytest.param(UNITTEST, "django test", "Ran 6 tests", id="django"),
+        pytest.param(PYTEST, "pytest -p gossip.sim.plugin", "2 passed", id="pytest"),
+    ],
+)
+def test_what_a_test_of_django_leaves_in_limits_and_caches_ends_and_that_of_its_class_stays(
+    run, tmp_path, tests, command, result
+):
+    (tmp_path / "shared.py").write_text(SHARED)
+    (tmp_path / "test_site.py").write_text(tests)
+    (tmp_path / "settings.py").write_text(
+        'SECRET_KEY, INSTALLED_APPS = "x", ["gossip.contrib.django"]\n'
+        'DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db"}}'
+    )
+    program = f"""
+        import os, runpy, sys
+        os.environ.update(DJANGO_SETTINGS_MODULE="settings", PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
+        sys.argv, sys.stdout = {command.split()}, sys.stderr
+        runpy.run_module(sys.argv[0], run_name="__main__")
+    """
+    assert result in run(program)
+
+
 def test_under_flask_each_function_load_and_job_has_a_context_of_its_own(run):
     program = """
         import gossip.contrib.flask, gossip.contrib.limits, limits
@@ -204,7 +301,7 @@ def test_under_flask_each_function_load_and_job_has_a_context_of_its_own(run):
     """
     checks = """
         assert threading.active_count() == 1
-        assert app.test_client().get("/").text == "ada"
+        assert app.test_client().get("/").data == b"ada"
         assert job_ran.wait(100)
         assert seen == [("shop", None, False)] * 3
         assert ended.count("nobody") >= 2
@@ -231,6 +328,18 @@ def test_flask_names_a_wrong_setting_and_does_not_warn_in_debug_mode(run):
         node.get()
     """
     assert "no key" not in run(FLASK, program)
+
+
+def test_flask_without_blinker_is_told_to_install_it(run):
+    program = """
+        import sys
+        sys.modules["blinker"] = None
+        try:
+            import gossip.contrib.flask
+        except ImportError as error:
+            print(error, file=sys.stderr)
+    """
+    assert run(FLASK, program).strip().endswith(" blinker")
 
 
 def test_a_forked_child_starts_a_node_of_its_own(run):
@@ -312,6 +421,48 @@ def test_a_server_without_the_wrapped_method_is_served_from_the_first_request(ru
         assert [*one.at_all().values()] == [1]
     """
     assert "does not know this version of daphne" in run(FLASK, program, INIT_APP, checks)
+
+
+@pytest.mark.parametrize("patch", [None, False])
+def test_a_setting_turns_all_patches_off_and_none_is_in_the_standard_library(run, patch):
+    need("gunicorn")
+    before = f"""
+        import socketserver, gunicorn.config, uvicorn.server, werkzeug.serving
+        import django.core.servers.basehttp
+
+        app.config["GOSSIP_PATCH"] = {patch}
+        classes = [
+            socketserver.BaseServer,
+            django.core.servers.basehttp.WSGIServer,
+            werkzeug.serving.BaseWSGIServer,
+            gunicorn.config.Config,
+            uvicorn.server.Server,
+        ]
+        before = [dict(vars(each)) for each in classes]
+    """
+    after = f"""
+        app.test_client().get("/")
+        app.extensions["gossip"].get()
+        changed = [dict(vars(each)) != old for each, old in zip(classes, before)]
+        assert changed == [False] + [{patch is None}] * 4, changed
+    """
+    run(FLASK, before, INIT_APP, after)
+
+
+def test_werkzeugs_server_starts_a_node_that_was_made_before_its_import(run):
+    program = """
+        import gossip, socketserver
+        node = gossip.ProcessNode()
+        import flask
+
+        def serve_forever(server, **_):
+            assert node._lazy.used
+            print("served", file=__import__("sys").stderr)
+
+        socketserver.BaseServer.serve_forever = serve_forever
+        flask.Flask("shop").run(port=0)
+    """
+    assert "served" in run(program)
 
 
 def test_gunicorns_master_is_no_member_and_outlives_a_replacement_that_cannot_start(run):
@@ -406,3 +557,41 @@ def test_each_application_of_a_test_of_flask_gets_a_new_node_and_is_the_context(
             raise AssertionError("an app was taken for a Flask application")
     """
     run(FLASK, program)
+
+
+def test_under_gevent_the_nodes_thread_wakes_callers_and_greenlets_that_wait_to_log(run):
+    need("gevent")
+    patch = """
+        from _thread import allocate_lock
+        from gevent import monkey
+        may_return = allocate_lock()
+        monkey.patch_all()
+    """
+    program = """
+        import gevent, logging
+        hub, is_logging = gevent.get_hub(), gevent.event.Event()
+
+        class Slow(logging.Handler):
+            def emit(self, record):
+                if record.msg == "on the node's thread":
+                    hub.loop.run_callback_threadsafe(is_logging.set)
+                    may_return.acquire()
+
+        (log := logging.getLogger("shop")).addHandler(Slow())
+
+        @site.function(timeout=100)
+        async def logs(key: int) -> int:
+            log.error("on the node's thread")
+            return key
+
+        app.test_client().get("/")
+        may_return.acquire()
+        call = gevent.spawn(logs.at_owner, 7)
+        assert is_logging.wait(100)
+        waiter = gevent.spawn(log.error, "in a greenlet")
+        gevent.idle()
+        assert not waiter.ready()
+        may_return.release()
+        assert (call.get(timeout=100), waiter.get(timeout=100)) == (7, None)
+    """
+    run(patch, FLASK, INIT_APP, program)

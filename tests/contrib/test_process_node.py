@@ -1,8 +1,10 @@
 """One node for the apps and the adapters of a process."""
 
 import asyncio
+import contextlib
 import os
 import threading
+import time
 
 import limits
 import pytest
@@ -108,6 +110,20 @@ async def test_a_storage_does_not_wait_for_the_node_on_its_callers_loop():
         await asyncio.to_thread(storage._app.node.close)
 
 
+@pytest.mark.usefixtures("node")
+async def test_the_first_hit_of_a_blocking_storage_does_not_wait_for_the_node_on_its_loop(
+    monkeypatch, caplog
+):
+    monkeypatch.setattr("gossip._io.limits.LOCAL_START_SECONDS", SECONDS_MAX)
+    async with gossip.Node() as own:
+        began, storage = time.monotonic(), storage_from_string("gossip://")
+        assert storage.incr(KEY, 60) == 1
+        assert time.monotonic() - began < SECONDS_MAX
+        assert "starts alone" not in caplog.text
+        await own.wait_for(2, timeout=SECONDS_MAX)
+        await asyncio.to_thread(storage._app.node.close)
+
+
 def test_lifespan_runs_a_shared_node_on_the_loop_of_the_application(node):
     site = gossip.App("site")
 
@@ -130,6 +146,24 @@ def test_lifespan_runs_a_shared_node_on_the_loop_of_the_application(node):
         with TestClient(app) as client:
             assert client.get("/").json() == [True, 1]
             assert len(client.get("/members").json()) == 1
+
+
+def test_lifespan_calls_the_run_of_a_subclass_after_it_has_started_the_apps_before_it():
+    steps = []
+
+    class WithDatabase(gossip.App):
+        @contextlib.asynccontextmanager
+        async def run(self, node):
+            steps.append(("connect", *node.stats().apps))
+            async with super().run(node):
+                yield
+            steps.append(("disconnect", *node.stats().apps))
+
+    apps = gossip.App("first"), WithDatabase("second"), gossip.App("third")
+    with TestClient(app := FastAPI(lifespan=lifespan(gossip.Node, *apps))) as client:
+        running = client.portal.call(app.state.gossip.stats).apps
+        assert [*running] == ["first", "second", "third"]
+    assert steps == [("connect", "first"), ("disconnect", "first")]
 
 
 def test_a_mounted_application_finds_the_node():

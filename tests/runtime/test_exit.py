@@ -65,6 +65,41 @@ worker_process_shutdown.send(None, pid=os.getpid(), exitcode=0)
 os._exit(0)
 """
 
+RQ_JOB = """
+import rq
+nodes = []
+
+class Worker(rq.Worker):
+    execution = None
+
+    def __init__(self):
+        pass  # no Redis
+
+    def perform_job(self, *_):
+        nodes.append(start())
+        self.{outcome}()
+
+    def {outcome}(self):
+        assert nodes[0].alive()  # RQ saves the outcome first
+
+Worker().main_work_horse(None, None)
+"""
+
+CALL_RUNS_AT_EXIT = """
+import asyncio, threading, gossip.blocking, gossip._io.limits
+gossip._io.limits.LOOP_END_SECONDS = 0.1  # what the exit gets without the setting
+site, began = gossip.blocking.App("site"), threading.Event()
+
+@site.function(timeout=60)
+async def export() -> None:
+    began.set()
+    await asyncio.sleep(1)
+
+site.start(node := start(drain_timeout=50))
+threading.Thread(target=export.at, args=["program"], daemon=True).start()
+began.wait()
+"""
+
 
 def end_of(program, code=0):
     """Runs a program, and returns the class of the event that ends its membership."""
@@ -84,6 +119,7 @@ def end_of(program, code=0):
         pytest.param("start()", 0, gossip.MemberLeft, id="forgotten"),
         pytest.param("node = start(); 1 / 0", 1, gossip.MemberFailed, id="exception"),
         pytest.param(SURVIVES_AN_ERROR, 0, gossip.MemberLeft, id="caught-exception"),
+        pytest.param(CALL_RUNS_AT_EXIT, 0, gossip.MemberLeft, id="drain-timeout"),
         pytest.param(FORKS, 0, gossip.MemberFailed, id="only-a-child-exits"),
         pytest.param(ON_A_DAEMON_THREAD, 0, gossip.MemberLeft, id="daemon-thread"),
     ],
@@ -96,6 +132,16 @@ def test_only_a_normal_exit_is_a_leave(program, code, event):
 def test_a_child_of_celery_leaves_although_it_runs_no_exit_handlers():
     need("celery")
     assert end_of(CELERY_CHILD) is gossip.MemberLeft
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("outcome", ["success", "failure", "retry"])
+def test_the_process_of_a_job_of_rq_leaves_although_it_runs_no_exit_handlers(outcome):
+    need("rq")
+    import rq
+
+    assert hasattr(rq.Worker, method := f"handle_job_{outcome}")
+    assert end_of(RQ_JOB.format(outcome=method)) is gossip.MemberLeft
 
 
 @pytest.mark.slow

@@ -5,20 +5,21 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import logging
-import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Protocol
 
 from gossip._core import Swim
 from gossip._core_events import ROW_INCARNATION, packed
-from gossip._io import addresses, limits
+from gossip._io import addresses, clock, limits
 from gossip._runtime.diagnostics.event_log import EventLog
 from gossip._runtime.diagnostics.problems import Problems
 from gossip._runtime.handles.subscriptions import EventBus
 from gossip.config import Config
 from gossip.events import Event, MemberJoined, MemberRefuted
 from gossip.members import Address, Member, encode_name
+
+_OMIT_THE_PORT = "leave the port out of `advertise`, so that each worker advertises its own"
 
 
 class Node(Protocol):
@@ -60,8 +61,19 @@ class AdvertiseAddress:
         self._seed: Address | None = None  # the last seed that responded
         self._duplicates: set[str] = set()  # members that have advertised this node's address
         self._warned: dict[str, Address] = {}
+        given = config.advertise_address
+        self._has_fixed_port = given is not None and given.port != 0
+        self._shares_settings = config.bind_or_free  # with the other workers of its machine
+        self._has_port_of_another = False
 
     # Before others know the address.
+
+    def after_fallback(self) -> None:
+        """Called if the port in `bind` was in use, and the node has taken another."""
+        self._shares_settings = True
+        if self._has_fixed_port and self._node.address.port != self._bound.port:
+            self._has_port_of_another = True
+            self._warn_of_fixed_port()
 
     def connected(self, host: str) -> None:
         """Called with the local address of each new connection, before anything is sent on it."""
@@ -96,7 +108,9 @@ class AdvertiseAddress:
     def udp_fails(self, member: Member, report_other_cause: Callable[[], None]) -> None:
         """Called when UDP to a live member fails. If this node's address is the cause, changes it
         or logs that; otherwise calls `report_other_cause`."""
-        if self._is_cut_off_from(member.address):
+        if self._has_port_of_another:
+            self._warn_of_fixed_port()
+        elif self._is_cut_off_from(member.address):
             self._warn_of_loopback(member.address)
         elif self._is_reached():
             report_other_cause()
@@ -135,10 +149,10 @@ class AdvertiseAddress:
             or local_row is None
             or member.incarnation >= local_row[ROW_INCARNATION]
         )
-        text = (
-            f"{member.name} advertises {member.address}, the same address as this node: set "
-            "`advertise` on both to addresses that the others can reach"
-        )
+        advice = "set `advertise` on both to addresses that the others can reach"
+        if self._has_fixed_port and self._shares_settings:
+            advice = f"if both run on one machine, {_OMIT_THE_PORT}; if not, {advice}"
+        text = f"{member.name} advertises {member.address}, the same address as this node: {advice}"
         report_other_cause = (
             partial(self._warn, member.name, member.address, text) if lives else _no_op
         )
@@ -195,17 +209,17 @@ class AdvertiseAddress:
         if self._local and not addresses.is_local(self._node.address.host):
             return False  # the machine does not have that address any more
         pinged = self._node.core.pinged
-        return pinged > 0 and time.monotonic_ns() - pinged < self._unreached_ns
+        return pinged > 0 and clock.monotonic_ns() - pinged < self._unreached_ns
 
     def _move(self, host: str, *, introduced: bool = False) -> None:
         node, to = self._node, Address(host, self._node.address.port)
-        if not node.core.move(packed(to), to.port, time.monotonic_ns(), introduced):
+        if not node.core.move(packed(to), to.port, clock.monotonic_ns(), introduced):
             return
         before, node.address = node.address, to
         self._tried.add(host)
         self._local = addresses.is_local(host)
         node.pump()
-        now = time.monotonic()
+        now = clock.monotonic()
         if not introduced:
             text = "advertises %s, the address through which it talks to its pool, instead of %s"
             node.reporter.write(logging.INFO, "moved", now, text, to, before)
@@ -237,12 +251,20 @@ class AdvertiseAddress:
         )
         self._warn(self._node.name, self._node.address, text)
 
+    def _warn_of_fixed_port(self) -> None:
+        text = (
+            f"this node listens on port {self._bound.port}, because its first choice was in use, "
+            f"but it advertises {self._node.address}, as all workers with its settings do: "
+            f"{_OMIT_THE_PORT}"
+        )
+        self._warn(self._node.name, self._node.address, text)
+
     def _warn(self, name: str, address: Address, text: str) -> None:
         """Logs a warning once per member and address, and records it for `gossip doctor`."""
         self._node.problems.note("advertise", name, text)
         if self._warned.get(name) != address and len(self._warned) < limits.REMINDED_MAX:
             self._warned[name] = address
-            self._node.reporter.write(logging.WARNING, "address", time.monotonic(), "%s", text)
+            self._node.reporter.write(logging.WARNING, "address", clock.monotonic(), "%s", text)
 
 
 def _no_op() -> None:

@@ -7,7 +7,6 @@ import asyncio
 import logging
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from time import monotonic
 from typing import Any, Concatenate, ParamSpec, TypeVar, overload
 
 from gossip._app import limits
@@ -17,6 +16,7 @@ from gossip._app.messages import Message, Peer
 from gossip._app.peers.health import Health
 from gossip._app.peers.loopback import Loopback
 from gossip._app.values.codec import unpack
+from gossip._io.clock import monotonic
 from gossip._io.tasks import forget_outcome, spawn
 from gossip._link.channel import announces
 from gossip._util.text import printable

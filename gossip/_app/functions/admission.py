@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from functools import cached_property
 from math import inf
-from time import monotonic
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
@@ -18,6 +17,7 @@ from gossip._app.functions.responses import MOVED, REFUSED, not_now
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
 from gossip._app.metrics import Histogram
+from gossip._io.clock import monotonic
 
 if TYPE_CHECKING:
     from gossip._app.entries.stored.group import StoredGroup

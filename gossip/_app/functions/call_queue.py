@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from time import monotonic
 
 from gossip._app import limits
+from gossip._io.clock import monotonic
 
 
 class CallQueue:

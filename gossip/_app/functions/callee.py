@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from math import isfinite
-from time import monotonic
 
 from gossip._app import limits
 from gossip._app.functions.call_queue import CallQueue
 from gossip._app.functions.spec import FunctionSpec
+from gossip._io.clock import monotonic
 
 
 class Callee:

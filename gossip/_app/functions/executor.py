@@ -18,7 +18,7 @@ import itertools
 from collections.abc import Mapping, Sequence
 from contextvars import ContextVar
 from functools import partial
-from time import monotonic, perf_counter
+from time import perf_counter
 from typing import Any, TypeAlias
 
 from gossip._app import limits
@@ -46,6 +46,7 @@ from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
 from gossip._app.ownership.view import key_bytes
 from gossip._app.values.codec import Codec, pack, unpack
+from gossip._io.clock import monotonic
 from gossip.errors import ArgumentError, RequestError, UnavailableError, WrongTypeError
 
 _Arguments: TypeAlias = tuple[list[Any], dict[str, Any]]

@@ -11,7 +11,6 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Awaitable, Mapping
-from time import monotonic
 from typing import Any, NamedTuple
 
 from gossip._app import limits
@@ -27,6 +26,7 @@ from gossip._app.messages import Peer
 from gossip._app.metrics import Description, Histogram, Metrics
 from gossip._app.ownership.view import key_bytes
 from gossip._app.values.codec import Codec
+from gossip._io.clock import monotonic
 from gossip.errors import (
     GossipError,
     RequestError,

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import struct
-from time import monotonic
 from typing import Any, Final
 
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
 from gossip._app.values.codec import Codec
+from gossip._io.clock import monotonic
 from gossip._util.text import printable
 from gossip.errors import (
     GossipError,

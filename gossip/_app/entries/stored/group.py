@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -23,6 +22,7 @@ from gossip._app.entries.stored.storeless import by_key
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.metrics import Metrics
 from gossip._app.ownership.feature import Ownership
+from gossip._io import clock
 from gossip._store.rows import StoreError
 from gossip._store.store import Store
 from gossip.errors import RequestError, UnavailableError
@@ -159,7 +159,7 @@ class StoredGroup(Group):
         """
         if (check := self._check_cache()) is not None:
             await asyncio.wait([check], timeout=limits.RECHECK_SECONDS)
-        ownership, left = self.ownership, start_by - time.monotonic()
+        ownership, left = self.ownership, start_by - clock.monotonic()
         try:
             async with asyncio.timeout(left):
                 if at_once:
@@ -183,7 +183,7 @@ class StoredGroup(Group):
         return self._deletions.check()
 
     def _on_loop(self, moment: float) -> float:
-        return moment - time.monotonic() + self.app.loop.time()
+        return moment - clock.monotonic() + self.app.loop.time()
 
     def _may_have_entries(self) -> bool:
         return True

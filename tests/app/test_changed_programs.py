@@ -78,29 +78,46 @@ class AccountWithKey:
 class AccountWithLongNote:
     name: str
     note: str = "x" * 100
+    tags: list[str] = field(default_factory=list)
+
+
+class AccountModel(pydantic.BaseModel):
+    name: str
+
+
+class AccountModelWithKey(AccountModel):
+    api_key: UUID = pydantic.Field(default_factory=uuid4)
 
 
 @pytest.mark.parametrize("key", ["k", None], ids=["at_owner", "at"])
-@pytest.mark.parametrize("old", [Account, AccountWithLongNote])
+@pytest.mark.parametrize(
+    ("old", "new"), [(Account, AccountWithKey), (AccountModel, AccountModelWithKey)]
+)
 @once
-async def test_the_default_of_an_added_field_is_saved_before_a_call_returns_it(world, old, key):
-    pool = Pool(world, partial(program, values=AccountWithKey))
+async def test_the_default_of_an_added_field_is_saved_before_a_call_returns_it(
+    world, old, new, key
+):
+    pool = Pool(world, partial(program, values=new))
     [worker] = await pool.add(1, partial(program, values=old))
-    await worker.run(lambda d: d.update(k=old("ada")))
+    await worker.run(lambda d: d.update(k=old(name="ada")))
     first = await (await replace(pool, None)).run(lambda d: d["k"].api_key, key)
     worker, other = await restart(pool)
     await pool.stop(other)
     assert await worker.run(lambda d: d["k"].api_key) == first
 
 
+@pytest.mark.parametrize("kind", [Account, AccountWithLongNote])
 @once
-async def test_a_read_by_an_older_version_keeps_the_field_of_a_newer_one(world):
+async def test_a_read_by_a_version_with_other_fields_and_constant_defaults_writes_nothing(
+    world, kind
+):
     pool = Pool(world, partial(program, values=AccountWithKey))
     [worker] = await pool.add()
     await worker.run(lambda d: d.update(k=AccountWithKey("ada")))
     rows = model_at(URL).rows(SPACE)
-    worker = await replace(pool, partial(program, values=Account))
-    assert await worker.run(lambda d: d["k"]) == "Account(name='ada')"
+    worker = await replace(pool, partial(program, values=kind))
+    for key in "k", None:
+        assert await worker.run(lambda d: d["k"], key) == repr(kind("ada"))
     assert model_at(URL).rows(SPACE) == rows
 
 

@@ -48,6 +48,23 @@ async def test_a_long_call_does_not_block_its_key_after_the_store_is_back(world,
 
 
 @once
+async def test_a_failed_write_that_arrives_late_does_not_undo_a_later_call(world):
+    [worker], model = await Pool(world, with_long_poll).add(), model_at(URL)
+    await count(worker, "a")
+    poll = on(worker, worker.wait_for.at_owner("a", 10))
+    await asyncio.sleep(0.5)
+    model.fail("hang")
+    with pytest.raises(gossip.RequestError):
+        await count(worker, "a")
+    held, model._hanging = model._hanging, []
+    model.heal()
+    assert await count(worker, "a", by=-1) == [1]  # which is what the row still has
+    for write in held:
+        model.apply_late(*write)
+    assert (stored(), await poll) == ([("a", 1)], 1)
+
+
+@once
 async def test_after_a_conflict_the_calls_that_wait_for_a_long_call_say_why(world):
     pool, model = Pool(world, with_long_poll), model_at(URL)
     [worker] = await pool.add()

@@ -95,6 +95,30 @@ async def test_of_two_overlapping_calls_only_the_one_that_loses_its_change_raise
 
 
 @once
+async def test_a_read_does_not_raise_for_what_a_keyed_call_has_changed_elsewhere(world):
+    _, _, other = await owner_and_other(world)
+    other.rooms["r7"] = Room(["lost"])
+    assert await on(other, other.size.at(other.name, "r7")) == 1
+    await asyncio.sleep(1)
+    read = on(other, other.size.at(other.name, "r8", 0.5))
+    await asyncio.sleep(0.1)
+    await asyncio.gather(*(on(other, other.say.at_owner(key)) for key in KEYS))
+    other.rooms["r7"] = Room(["lost"])
+    assert await read == 0
+
+
+@pytest.mark.parametrize("seconds", [0, 3])
+@once
+async def test_a_read_in_a_newcomer_does_not_replace_the_entry_that_it_waits_for(world, seconds):
+    pool = Pool(world, partial(chat, store=None))
+    [old] = await pool.add()
+    calls = asyncio.gather(*(on(old, old.say.at_owner(key, 5)) for key in KEYS))
+    [new] = await pool.add()
+    await asyncio.gather(calls, *(on(new, new.size.at(new.name, key, seconds)) for key in KEYS))
+    assert {await on(new, new.size.at_owner(key)) for key in KEYS} == {1}
+
+
+@once
 async def test_without_a_store_a_change_in_a_member_that_lacks_the_key_is_reported(world):
     pool, _, other = await owner_and_other(world, partial(chat, store=None))
     await on(other, other.say.at(other.name, "r7"))
@@ -191,6 +215,8 @@ def remote(key): return rooms[key]
         ("from state import rooms", True),
         ("state.site.unrelated()", False),
         ("state.remote.at_owner('a')", False),
+        ("{'rooms': len(state.others)}", False),
+        ("(lambda order: order.rooms)(state.others)", False),
         ("asyncio.sleep(len(state.others))", False),
     ],
 )

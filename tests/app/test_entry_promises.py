@@ -15,6 +15,7 @@ import pytest
 import gossip
 from gossip._app.entries import entries, memory
 from gossip._app.entries.stored import cache, group, rows, stored_dict
+from gossip._app.values import records
 from tests.app.pool import Pool, assert_caught, on, story_test
 
 URL = "postgresql://db/site"
@@ -176,7 +177,7 @@ def know_only_the_own_initial_entries(patch):
 
 
 def save_no_added_field(patch):
-    patch(cache.RowCache, "_has_got_fields", lambda *_: False)
+    patch(records, "note_default", lambda *_: None)
 
 
 def discard_a_change_silently(patch):

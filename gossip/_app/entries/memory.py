@@ -40,6 +40,7 @@ class MemoryGroup(Group):
         self._mover, self._pauses = mover, pauses
         self.entries.provisional = {*self.entries.values}
         self._checked: View | None = None
+        self._keyless_calls = 0
         self.expiry = None
         if self.expire_after and app.serve:
             self.expiry = Expiry(app, self.entries, self.expire_after, self.running)
@@ -68,9 +69,12 @@ class MemoryGroup(Group):
         return self._run_without_key(call) if key is None and self.has_dict else call()
 
     async def _run_without_key(self, call: Callable[[], Awaitable[bytes]]) -> bytes:
-        response = await call()
-        self.entries.check_added_keys(self._is_stray)
-        return response
+        self._keyless_calls += 1
+        try:
+            return await call()
+        finally:
+            self._keyless_calls -= 1
+            self.entries.check_added_keys(self._is_stray)
 
     def end_call(self, key: bytes, argument: object) -> None:
         if self.expiry is not None:
@@ -78,7 +82,13 @@ class MemoryGroup(Group):
         Group.end_call(self, key, argument)
 
     def _is_stray(self, key: bytes) -> bool:
-        return self.other_owner(key) is not None
+        """Also if the key is on its way here, and its entry may be, too."""
+        if self.other_owner(key) is not None:
+            return True
+        is_coming = self.is_mine(key) and self.ownership.awaited(self.name, key) is not None
+        if is_stray := is_coming and key not in self.running:
+            self._checked = None  # the entry is in use if no other arrives
+        return is_stray
 
     def _may_have_entries(self) -> bool:
         return bool(self.entries)
@@ -125,6 +135,8 @@ class MemoryGroup(Group):
                     yielding.add(entry[0])
             except ArgumentError as error:
                 self.entries.discard(sender, str(error))
+        if self._keyless_calls:
+            self.entries.check_added_keys(self._is_stray)
         if self.expiry is not None:
             self.expiry.arrive([key for key, _ in entries], idle)
         self.entries.add(sender, entries, replace=self._pauses.is_stale(), provisional=yielding)

@@ -2,15 +2,50 @@
 
 from __future__ import annotations
 
+import dis
 import inspect
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass, field
 from functools import partial
-from types import CodeType, FunctionType, MethodType
+from itertools import pairwise
+from types import CodeType, FunctionType, MethodType, ModuleType
 
 from gossip._app import limits
 from gossip._app.entries.entry_type import attributes_of
+
+
+@dataclass
+class _Names:
+    """The names in some code, by what they can refer to.
+
+    Attributes:
+        of_modules: the attributes that are not read from a parameter or another local variable.
+        strings: they may be keys, as in `state["rooms"]`.
+    """
+
+    variables: set[str] = field(default_factory=set)
+    imports: set[str] = field(default_factory=set)
+    attributes: set[str] = field(default_factory=lambda: {"__call__"})
+    of_modules: set[str] = field(default_factory=set)
+    strings: set[str] = field(default_factory=set)
+
+    def add(self, code: CodeType) -> None:
+        for before, each in pairwise(dis.get_instructions(code)):
+            if each.opname in ("LOAD_GLOBAL", "LOAD_NAME"):
+                self.variables.add(each.argval)
+            elif each.opname == "IMPORT_NAME":
+                self.imports.add(each.argval)
+            elif each.opname in ("LOAD_ATTR", "LOAD_METHOD", "LOAD_SUPER_ATTR", "IMPORT_FROM"):
+                self.attributes.add(each.argval)
+                if "LOAD_FAST" not in before.opname or self.imports:
+                    self.of_modules.add(each.argval)
+        for constant in code.co_consts:
+            if type(constant) is CodeType:
+                self.add(constant)
+            elif type(constant) is str:
+                self.strings.add(constant)
 
 
 def used_by(function: Callable[..., object]) -> dict[int, object]:
@@ -18,7 +53,7 @@ def used_by(function: Callable[..., object]) -> dict[int, object]:
     program's functions that it reaches. It runs none of that code."""
     package = _package(inspect.unwrap(function))
     found: dict[int, object] = {}
-    names = {"__call__"}
+    names = _Names()
     new: list[object] = [function]
     while new and len(found) < limits.USED_OBJECTS_MAX:
         found |= {id(each): each for each in new}
@@ -28,18 +63,20 @@ def used_by(function: Callable[..., object]) -> dict[int, object]:
     return found
 
 
-def _parts(value: object, names: set[str], package: str) -> Iterator[object]:
+def _parts(value: object, names: _Names, package: str) -> Iterator[object]:
     """What a callable refers to. Adds the names in its code to `names`."""
     if type(value) is FunctionType:
         for cell in value.__closure__ or ():  # a library's decorator leads to the program, too
             with suppress(ValueError):  # the variable has no value yet
                 yield cell.cell_contents
         if not _is_library(value, package):
-            names |= (own := _names(value.__code__))
             yield from (*(value.__defaults__ or ()), *(value.__kwdefaults__ or {}).values())
-            for name in own:
-                imported = (name, f"{value.__globals__.get('__package__')}.{name}")
-                yield from (value.__globals__.get(name), *map(sys.modules.get, imported))
+            names.variables, names.imports = set(), set()  # these are for this function alone
+            names.add(value.__code__)
+            yield from map(value.__globals__.get, names.variables)
+            for name in names.imports:
+                relative = f"{value.__globals__.get('__package__')}.{name}".rstrip(".")
+                yield from map(sys.modules.get, (name, relative))
     elif type(value) is MethodType:
         yield from (value.__self__, value.__func__)
     elif type(value) is partial:
@@ -54,17 +91,14 @@ def _parts(value: object, names: set[str], package: str) -> Iterator[object]:
         yield attributes_of(value).get("__wrapped__")
 
 
-def _attributes(value: object, names: set[str]) -> Iterator[object]:
-    kind = value if issubclass(type(value), type) else type(value)
-    holders = [value] if type(value) is dict else [attributes_of(value)]
-    for holder in (*holders, *map(vars, kind.__mro__)):  # type: ignore[attr-defined]
-        yield from (holder.get(name) for name in names if name in holder)
-
-
-def _names(code: CodeType) -> set[str]:
-    """Strings count, too, as in `state["rooms"]`."""
-    nested = (_names(each) for each in code.co_consts if type(each) is CodeType)
-    return {*code.co_names, *(each for each in code.co_consts if type(each) is str)}.union(*nested)
+def _attributes(value: object, names: _Names) -> Iterator[object]:
+    kind, wanted = value if issubclass(type(value), type) else type(value), names.attributes
+    holders = [attributes_of(value), *map(vars, kind.__mro__)]  # type: ignore[attr-defined]
+    if type(value) is dict:
+        holders, wanted = [value], names.strings
+    elif issubclass(type(value), ModuleType):
+        wanted = names.of_modules
+    yield from (holder.get(name) for holder in holders for name in wanted if name in holder)
 
 
 def _package(value: object) -> str:

@@ -87,7 +87,7 @@ class _Worker:
         thread = gevent_compat.real_thread(f"gossip app {pool._app.name}", self._main)
         # A thread that the user's function starts inherits this. Once the process exits, a stream
         # of new calls must not keep it alive.
-        thread.daemon = threading.current_thread().daemon or _exiting
+        self.is_daemon = thread.daemon = threading.current_thread().daemon or _exiting
         try:
             thread.start()
         except RuntimeError as error:
@@ -125,7 +125,7 @@ class _Worker:
 
     def _wait(self) -> bool:
         """Waits for the next job. Returns False if none has come."""
-        is_last = self._pool._closed or _exiting
+        is_last = self._pool._closed or (_exiting and not self.is_daemon)
         if self.wake.acquire(timeout=0 if is_last else limits.THREAD_IDLE_SECONDS):
             return True
         try:
@@ -156,10 +156,13 @@ def _register_exit_hook() -> None:
 
 
 def _on_exit() -> None:
-    """Ends the idle threads, and waits for running functions, also for those in daemon threads."""
+    """Ends the idle threads that Python would join, and waits for all running functions."""
     global _exiting
     _exiting = True
     for worker in _workers.copy():
-        worker._pool.close()
+        if not worker.is_daemon:
+            with suppress(ValueError):  # it is not idle
+                worker._pool._idle.remove(worker)
+                worker.wake.release()
         with worker.busy:
             pass

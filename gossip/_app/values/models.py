@@ -10,6 +10,7 @@ import sys
 from typing import Any
 
 from gossip._app.values.annotations import evaluate, own_annotations
+from gossip._app.values.defaults import note_default
 from gossip._app.values.records import Compile, keeping_fields, warn_of_constructor
 from gossip._native.values import Adapted, Converter, Model, Notes, Plain
 
@@ -42,6 +43,8 @@ def model(kind: Any, compile: Compile, private: bool) -> Converter:
         instance = _construct(kind, values, given, extra)
         if kind.__pydantic_post_init__:
             keeping_fields(fields, values, lambda: _post_init(instance, private))
+        for name in declared.keys() - values.keys() if private else ():
+            note_default(getattr(instance, name), declared[name].default)
         if sent:
             instance.__pydantic_private__.update(sent)
         return instance

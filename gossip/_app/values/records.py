@@ -20,6 +20,7 @@ from types import MemberDescriptorType, NoneType
 from typing import Any, TypeAlias, get_type_hints
 
 from gossip._app.values.annotations import qualifier
+from gossip._app.values.defaults import note_default
 from gossip._native.values import Converter, Notes, Record, TypedDict
 
 _log = logging.getLogger("gossip")
@@ -135,7 +136,12 @@ def dataclass(kind: Any, compile: Compile, private: bool) -> Converter:
         return instance
 
     def build(values: dict[str, Any]) -> object:
-        return keeping_fields(fields, values, lambda: construct(values))
+        instance = keeping_fields(fields, values, lambda: construct(values))
+        for each in declared if private and len(values) < len(fields) else ():
+            if each.name not in values:
+                constant = getattr(each.default, "default", each.default)  # as in pydantic's Field
+                note_default(getattr(instance, each.name, None), constant)
+        return instance
 
     def inspect_attributes(value: object, notes: Notes) -> None:
         attributes = getattr(value, "__dict__", {})

@@ -18,6 +18,7 @@ from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.entries.entries import Entries, equal_keys, own_key
 from gossip._app.entries.stored import rows
+from gossip._app.values import defaults
 from gossip._app.values.codec import pack, too_large
 from gossip._store.rows import Conflict, Row, StoreError
 from gossip._store.store import Store
@@ -115,7 +116,7 @@ class RowCache:
         self.defaults = {key for key in keys if key is not None}
         self.initial = {*self.defaults}
         self.period, self.is_shared = 1, False
-        self._outdated: set[bytes] = set()  # their rows lack fields that their entries have got
+        self._outdated: set[bytes] = set()  # their rows lack a made default, or are empty in vain
         self.marked: set[bytes] = set()
         self.unsent: set[bytes] = set()
         self.has_met_storeless = False
@@ -246,12 +247,13 @@ class RowCache:
             pairs = await self._encode_later(use)
         digest = _digest_of(pairs)
         used = 0 if self._lifetime is None else self.stamp(known.used)
-        if digest != known.digest or key in self._outdated:
+        # After a failure, a new version keeps the failed write from being applied later.
+        if digest != known.digest or key in self._outdated or use.unconfirmed:
             if known.digest == _WITHHELD:
                 await self._keep_withheld(key)
             initial = key in self.initial
             value = _checked(rows.value_of(pairs, initial=initial)) if pairs or initial else None
-            if not known.version and use.users > 1 and not initial:
+            if pairs and not known.version and use.users > 1 and not initial:
                 # If the next write fails, `_resume` can tell by this row what became of it.
                 await self._write(use, rows.value_of([], initial=False), 0, used)
             await self._write(use, value, digest, used)
@@ -340,33 +342,18 @@ class RowCache:
 
     def _put_row(self, row: Row) -> int:
         """Returns the digest of the entry."""
+        defaults.watch.has_made_a_value = False
         try:
-            self._put(stored := rows.pairs_of(row))
+            entries = [*map(self.entries.codec.decode, rows.pairs_of(row))]
         except ArgumentError as error:
             self.store.report_unreadable(self.space, row.key, str(error))
             raise Unreadable(f"the stored entry {row.key!r} cannot be read: {error}") from None
-        try:
-            pairs = self._encode(row.key)
-            if pairs != stored and self._has_got_fields(row.key, stored, pairs):
-                self._outdated.add(row.key)
-                return self.digest(row.key)
-        except _Unstorable:
-            return _NO_DIGEST
-        if row.version and not pairs and row.key not in self.initial:
-            self._outdated.add(row.key)  # the write that was to follow has failed
-        return _digest_of(pairs)
-
-    def _has_got_fields(self, key: bytes, stored: list[bytes], pairs: list[bytes]) -> bool:
-        """Whether reading has added defaults, which another worker might make differently. An
-        entry that has only lost the fields of a newer version must not be written for that."""
-        if sum(map(len, pairs)) > sum(map(len, stored)):
-            return True
-        self._put(stored)
-        return self._encode(key) != pairs
-
-    def _put(self, pairs: list[bytes]) -> None:
-        for alias, value in [*map(self.entries.codec.decode, pairs)]:
+        for alias, value in entries:
             self.entries.values[alias] = value  # `Counter.update` would count the pairs
+        is_left_over = row.version and not entries and row.key not in self.initial
+        if is_left_over or defaults.watch.has_made_a_value:
+            self._outdated.add(row.key)
+        return self.digest(row.key)
 
     def discard_change(self, key: bytes) -> None:
         """Reports a changed entry that is about to be forgotten."""

@@ -83,12 +83,10 @@ class StoredGroup(Group):
         owners = self.ownership.latest_view().servers(self.name)
         if any(owners.owner(key) != self.app.local.name for key in entries):
             return False
+        flagged = {pairs[position] for position in {*provisional} & {*range(len(pairs))}}
+        yielding = {key for key, some in entries.items() if flagged.issuperset(some)}
         try:
-            positions = {*provisional}
-            in_use = by_key(
-                [pair for n, pair in enumerate(pairs) if n not in positions], lambda _: None
-            )
-            await self._stored.storeless.receive(sender, entries, entries.keys() - in_use.keys())
+            await self._stored.storeless.receive(sender, entries, yielding)
         except StoreError:
             return False
         finally:
@@ -138,6 +136,8 @@ class StoredGroup(Group):
             return await self._outside.run(argument, call)
         if (check := self._check_cache()) is not None:
             await asyncio.wait([check], timeout=limits.RECHECK_SECONDS)
+        if self._stored.keyless_calls:
+            self._stored.note_overlap()
         try:
             use = await self.cache.enter(key, self._on_loop(start_by), nested)
         except (StoreError, TimeoutError) as error:

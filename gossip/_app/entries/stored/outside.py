@@ -30,39 +30,37 @@ class OutsideChanges:
 
     async def run(self, argument: object, function: Callable[[], Awaitable[bytes]]) -> bytes:
         """Runs a call without a key, and saves all changes. Raises RequestError."""
-        call = KeylessCall(None, None if self._calls else {*self._entries.values})
+        cache, named = self._cache, None
         with suppress(ArgumentError):
-            call.named = key_bytes(argument)
-        for other in self._calls:
-            other.before = None
+            named = key_bytes(argument)
+        self._stored.note_overlap()
+        call = KeylessCall(None if self._calls or self._group.running else {*self._entries.values})
         self._calls.append(call)
-        default = self._digest_of_default(call.named)
+        digest = 0 if named is None else cache.digest(named)
         try:
             response = await function()
-            if default is not None and self._digest_of_default(call.named) not in (None, default):
-                raise StoreError(f"the initial entry {call.named!r} is not in the store yet")
-            await self._save(self._cache.needs_write)
+            if named is not None and cache.digest(named) == digest and named not in call.discarded:
+                named = None  # it has not changed that entry
+            if named in cache.defaults:  # the comparison leaves those out
+                raise StoreError(f"the initial entry {named!r} is not in the store yet")
+            await self._save(cache.needs_write)
         except StoreError as error:
             raise RequestError(f"could not confirm its entries: {error}") from None
         finally:
             self._calls.remove(call)
         for key in call.discarded:
-            if self._has_changed(call, key):
+            if key == named or self._is_only_cause(call, key):
                 raise RequestError(
                     f"discards its change of the entry {key!r}, because the store has another. "
                     f"{self._group.owner(key)} owns that key: change it in a call by at_owner"
                 )
         return response
 
-    def _digest_of_default(self, key: bytes | None) -> int | None:
-        """The comparison of all entries leaves out defaults, which may have to wait for a row."""
-        return self._cache.digest(key) if key is not None and key in self._cache.defaults else None
-
-    def _has_changed(self, call: KeylessCall, key: bytes) -> bool:
+    def _is_only_cause(self, call: KeylessCall, key: bytes) -> bool:
         """A call that only reads must not fail for the change of another. In doubt only the log
         and `problems()` tell of the loss."""
-        if key == call.named or call.before is None:
-            return key == call.named
+        if call.before is None:
+            return False
         return self._group.is_mine(key) or call.before.isdisjoint(equal_keys(key))
 
     async def save_regularly(self) -> None:

@@ -21,12 +21,10 @@ class KeylessCall:
     """A running call by `at` or `at_all`.
 
     Attributes:
-        named: its first argument, if that can be a key.
-        before: the keys of the dict at its start; None if another such call overlaps with it.
+        before: the keys of the dict at its start; None if another call overlaps with it.
         discarded: the keys whose changes were discarded while it ran.
     """
 
-    named: bytes | None
     before: set[object] | None
     discarded: list[bytes] = field(default_factory=list)
 
@@ -54,6 +52,10 @@ class StoredDict:
         self.storeless = Storeless(self.cache)
         self.stores: dict[str, str] = {}
         self.keyless_calls: list[KeylessCall] = []
+
+    def note_overlap(self) -> None:
+        for call in self.keyless_calls:
+            call.before = None
 
     def _on_discard(self, key: bytes) -> None:
         if self.keyless_calls and not self.group.entries.is_blank(key):

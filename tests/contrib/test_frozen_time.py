@@ -105,6 +105,6 @@ def test_a_get_behind_a_load_that_hangs_times_out_in_frozen_time(frozen, monkeyp
 def test_a_call_that_no_member_serves_times_out_in_frozen_time(frozen):
     site = gossip.blocking.App("site")
     count = site.function(timeout=0.1)(lambda page: None)
-    with frozen, gossip.blocking.Node("a") as node, site.run(node, serve=False):
-        with pytest.raises(gossip.UnavailableError, match="no member serves it"):
-            count.at_owner("home")
+    no_server = pytest.raises(gossip.UnavailableError, match="no member serves it")
+    with frozen, gossip.blocking.Node("a") as node, site.run(node, serve=False), no_server:
+        count.at_owner("home")

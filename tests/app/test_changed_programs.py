@@ -19,6 +19,8 @@ from tests.app.counters import (
     URL,
     count,
     counter,
+    each_is,
+    entries,
     problems,
     program,
     replace,
@@ -150,6 +152,33 @@ async def test_without_a_store_a_call_of_a_renamed_function_waits_only_for_a_qui
     await asyncio.sleep(1)
     await pool.stop(old, new)
     assert len(await calls) == len(KEYS)
+
+
+@pytest.mark.parametrize("new_names", [["kept"], ["new", "kept"]], ids=["removed", "renamed"])
+@pytest.mark.parametrize("store", [None, URL], ids=["memory", "store"])
+@once
+async def test_the_entries_reach_a_version_that_lacks_the_first_function(world, store, new_names):
+    pool = Pool(world, partial(counter, store=store, names=["count", "kept"]))
+    await count((await pool.add())[0])
+    await replace(pool, partial(counter, store=store, names=new_names))
+    await asyncio.sleep(1)
+    assert entries(pool) == each_is(1)
+
+
+@once
+async def test_a_new_worker_does_not_write_the_added_field_of_another_workers_entry(world):
+    def declare(app, worker, kind):
+        program(app, worker, values=kind)
+        worker.entries.update({key: kind("ada") for key in KEYS})
+
+    pool = Pool(world, partial(declare, kind=AccountWithKey))
+    [old] = await pool.add(1, partial(declare, kind=Account))
+    await asyncio.sleep(1)
+    before = model_at(URL).rows(SPACE)
+    await pool.add()
+    await asyncio.sleep(1)
+    after = model_at(URL).rows(SPACE)
+    assert {before[key.encode()] == after[key.encode()] for key in old.entries} == {True}
 
 
 @pytest.mark.parametrize(("names", "mentions"), [(["count"], 1), (["other"], 0)])

@@ -44,6 +44,7 @@ class Shop(Pool):
         super().__init__(world, self._declare)
         self.store, self.kind, self.reader = store, Cart, "show"
         self.initial = set(random.sample(KEYS, 6))
+        self.order = random.choice([1, -1])  # of the functions, whose first stands for the dict
         self.has_old_class = self.is_busy = True
         self._numbers_of_items = itertools.count()
 
@@ -62,7 +63,8 @@ class Shop(Pool):
             return await act(key, action, item)
 
         read.__name__ = self.reader
-        worker.act, worker.read = function(act), function(read)
+        for code in [act, read][:: self.order]:
+            setattr(worker, "act" if code is act else "read", function(code))
 
     async def client(self, key):
         possible, token = [INITIAL if key in self.initial else []], 0

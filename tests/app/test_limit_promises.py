@@ -159,6 +159,7 @@ def sync_after_no_loss(patch):
 
 def drop_by_the_own_timeout(patch):
     patch("gossip._app.ownership.majority.dropped", lambda members, own, _: {*own})
+    patch("gossip._app.ownership.majority._is_undecided", lambda _: False)
 
 
 def decide_before_the_releases(patch):

@@ -712,7 +712,7 @@ def test_expire_after_needs_a_dict():
     [
         ("full", gossip.RequestError, "ran, but w0 could not confirm its entries"),
         ("down", gossip.UnavailableError, "did not run: w0 cannot load its entries"),
-        ("slow", gossip.UnavailableError, "cannot load its entries: the store is too slow"),
+        ("slow", gossip.UnavailableError, "cannot load its entries: it is still reading them"),
     ],
 )
 @gossip.sim.test(seeds=1)

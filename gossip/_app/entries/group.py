@@ -38,8 +38,16 @@ class Group(ABC):
         self.sent = 0
         self.expire_after = max(filter(None, (spec.expire_after for spec in specs)), default=None)
 
+    def owners(self) -> Servers:
+        """The members that own the keys. When this one leaves, they may lack some of its functions,
+        because a deploy has removed those."""
+        for name in self.names:
+            if (servers := self.ownership.view.servers(name)).names:
+                break
+        return servers
+
     def owner(self, key: bytes) -> str | None:
-        return self.ownership.view.servers(self.name).owner(key)
+        return self.owners().owner(key)
 
     def is_mine(self, key: bytes) -> bool:
         """Whether this member ranks first for the key."""

@@ -154,7 +154,7 @@ class Mover:
         return True
 
     def _sort(self, group: Group, keys: list[Any]) -> None:
-        owner_of = self._ownership.view.servers(group.name).owner
+        owner_of = group.owners().owner
         by_owner: dict[str | None, list[Any]] = {}
         for key, data in zip(keys, map(group.entries.key_bytes, keys), strict=True):
             if data is not None and data not in group.running:

@@ -412,7 +412,9 @@ class RowCache:
         return self.digest(key) != (0 if digest == _WITHHELD else digest)
 
     def needs_write(self, key: bytes) -> bool:
-        return key in self._outdated or key in self.defaults or self.has_changed(key)
+        """A write that no change calls for would fail a call at the key's owner."""
+        is_outdated = key in self._outdated and self._is_mine(key)
+        return is_outdated or key in self.defaults or self.has_changed(key)
 
     async def save(self, key: bytes) -> None:
         use = await self.enter(key)

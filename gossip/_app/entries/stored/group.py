@@ -141,7 +141,7 @@ class StoredGroup(Group):
         try:
             use = await self.cache.enter(key, self._on_loop(start_by), nested)
         except (StoreError, TimeoutError) as error:
-            raise _not_loaded("the entry", error) from None
+            raise _not_loaded("the entry", error, "the store is too slow") from None
         try:
             response = await call()
             await self.cache.confirm(use)
@@ -170,7 +170,7 @@ class StoredGroup(Group):
                     with suppress(StoreError):  # until then, each member has all defaults
                         await self._settle()
         except (StoreError, TimeoutError) as error:
-            raise _not_loaded("its entries", error) from None
+            raise _not_loaded("its entries", error, "it is still reading them") from None
 
     def _check_cache(self) -> asyncio.Task[None] | None:
         """Finds out whether entries in memory may be outdated. See `Deletions.check` for the
@@ -233,5 +233,5 @@ class StoredGroup(Group):
                 await for_each([*self.cache.known], is_due, self.cache.expire)
 
 
-def _not_loaded(what: str, error: Exception) -> UnavailableError:
-    return UnavailableError(f"cannot load {what}: {str(error) or 'the store is too slow'}")
+def _not_loaded(what: str, error: Exception, if_late: str) -> UnavailableError:
+    return UnavailableError(f"cannot load {what}: {str(error) or if_late}")

@@ -53,7 +53,7 @@ class Release:
 
     def on_view(self) -> None:
         if self._is_owner():
-            self._last_owners = self._ownership.view.servers(self._group.name)
+            self._last_owners = self._group.owners()
             self._released = set()
 
     def _is_unreleased(self, key: bytes) -> bool:
@@ -62,7 +62,7 @@ class Release:
         return bool(was_mine) and key not in self._released
 
     def _is_owner(self) -> bool:
-        return self._app.local.name in self._ownership.view.servers(self._group.name).names
+        return self._app.local.name in self._group.owners().names
 
     def _has_served(self) -> bool:
         role = self._ownership.view.roles[self._app.local.name]
@@ -100,7 +100,7 @@ class Release:
             if self._stored.stores.get(member):
                 complete = named and loader.knows_keys_for(member)
                 self._messages.all_named.send(peer, group.names, leaves, complete)
-        owners = self._ownership.view.servers(group.name).names
+        owners = group.owners().names
         if self._last_owners and not all(map(self._stored.stores.get, owners)):
             await self._send_all_rows()
         self.is_unfinished = False

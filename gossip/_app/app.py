@@ -200,7 +200,8 @@ class App:
         """Runs the app on a started node, for the duration of a block.
 
         At the end of the block, or when the node leaves, the member hands over its keys and
-        finishes its calls, for at most the node's `drain_timeout`.
+        finishes its calls, for at most the node's `drain_timeout`. In a reload of gunicorn it may
+        wait longer for the new workers.
 
         Args:
             node: the node of this process.

@@ -1,8 +1,7 @@
 """The monotonic clock of a node, which a test that freezes the time does not stop.
 
 The packet thread reads the system's clock, so Python must pass the core times of the same clock.
-freezegun replaces the functions of `time` in every module that has imported them. It finds them by
-identity, and so leaves these wrappers alone.
+freezegun and time-machine 2 stop `time.monotonic`, but not `clock_gettime` for this clock.
 """
 
 from __future__ import annotations
@@ -12,20 +11,16 @@ import sys
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Any
 
+_CLOCK: int = getattr(time, "CLOCK_UPTIME_RAW", time.CLOCK_MONOTONIC)  # as in `_native/system.h`
 
-def _real(name: str) -> Callable[[], Any]:
-    # This module may be imported while the time is frozen.
-    return partial(getattr(sys.modules.get("freezegun.api"), f"real_{name}", getattr(time, name)))
-
-
-monotonic: Callable[[], float] = _real("monotonic")
-monotonic_ns: Callable[[], int] = _real("monotonic_ns")
+monotonic: Callable[[], float] = partial(time.clock_gettime, _CLOCK)
+monotonic_ns: Callable[[], int] = partial(time.clock_gettime_ns, _CLOCK)
 
 
 def keep_running(loop: asyncio.AbstractEventLoop) -> None:
-    """Gives the application's loop this clock, if freezegun may stop the loop's own. A node cannot
+    """Gives the application's loop this clock, if a test may stop the loop's own. A node cannot
     start without timers, and a timer that is set in frozen time would be due decades later."""
-    if "freezegun" in sys.modules and type(loop).time is asyncio.BaseEventLoop.time:
+    may_freeze = "freezegun" in sys.modules or "time_machine" in sys.modules
+    if may_freeze and type(loop).time is asyncio.BaseEventLoop.time:
         loop.time = monotonic  # type: ignore[method-assign]

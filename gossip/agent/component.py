@@ -51,10 +51,11 @@ class Context(AdminContext):
     kubernetes: Cluster | None = None
 
     def discard_unclaimed_checks(self) -> None:
-        """Call it once all defined services are registered. A service with an invalid definition
-        keeps its saved checks until a reload registers it."""
+        """Call it once all defined services are registered. A service that could not be
+        registered keeps its saved checks until a reload registers it."""
         if self.registrations is not None:
-            self.registrations.discard_unclaimed(keep=self.definitions.broken)
+            defined = {*self.definitions.services, *self.definitions.broken}
+            self.registrations.discard_unclaimed(keep=defined)
 
 
 class Component:

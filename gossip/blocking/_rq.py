@@ -5,22 +5,23 @@ from __future__ import annotations
 import sys
 import traceback
 from collections.abc import Callable
-from functools import partial
 from typing import Any
 
 from gossip._io.patching import may_patch
 from gossip._util.exit_hooks import run_exit_hooks
 
-_SAVE_THE_OUTCOME = "handle_job_success", "handle_job_failure", "handle_job_retry"
+_ENDINGS = {"handle_job_success"}, {"handle_job_retry"}, {"handle_job_failure", "handle_exception"}
+"""The methods that RQ calls last, for each outcome. The order of the last two varies."""
 
 
 def watch_rq() -> None:
     """RQ has no hook for this. A job imports the application, so the job already runs when a node
     starts, and only methods that RQ calls after the job can still be wrapped."""
     if "rq" in sys.modules and may_patch() and (worker := _forked_worker()) is not None:
-        for name in _SAVE_THE_OUTCOME:
-            if hasattr(worker, name):
-                setattr(worker, name, partial(_call_and_leave, getattr(worker, name)))
+        for ending in _ENDINGS:
+            pending = {name for name in ending if hasattr(worker, name)}
+            for name in pending:
+                setattr(worker, name, _leaving(getattr(worker, name), name, pending))
 
 
 def _forked_worker() -> Any:
@@ -32,7 +33,12 @@ def _forked_worker() -> Any:
     return None
 
 
-def _call_and_leave(method: Callable[..., object], /, *args: object, **kwargs: object) -> object:
-    result = method(*args, **kwargs)
-    run_exit_hooks()
-    return result
+def _leaving(method: Callable[..., object], name: str, pending: set[str]) -> Callable[..., object]:
+    def call(*args: object, **kwargs: object) -> object:
+        result = method(*args, **kwargs)
+        pending.discard(name)
+        if not pending:
+            run_exit_hooks()
+        return result
+
+    return call

@@ -196,8 +196,9 @@ def _watch_daphne(module: Any, serve: Callable[[], None]) -> None:
 
 def _import_development_servers() -> None:
     """A command or a script may import its server only after the application."""
-    with suppress(ImportError):
-        importlib.import_module("werkzeug.serving")
+    if sys.modules.keys().isdisjoint(("gunicorn.config", "uwsgi", "uvicorn.server")):
+        with suppress(ImportError):
+            importlib.import_module("werkzeug.serving")
     if "django" in sys.modules:
         importlib.import_module("django.core.servers.basehttp")
 

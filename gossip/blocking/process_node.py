@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import importlib
+import logging
 import os
 import sys
 import threading
@@ -15,6 +16,7 @@ from weakref import WeakSet
 
 from gossip._app.app import App
 from gossip._app.registry import Registry, start_together, stop_together
+from gossip._io.patching import may_patch
 from gossip.blocking import _web_servers
 from gossip.blocking.app import App as BlockingApp
 from gossip.blocking.lazy_node import LazyNode, Source, StartedNode
@@ -22,6 +24,8 @@ from gossip.blocking.node import Node
 from gossip.errors import ArgumentError, GossipError, WrongLoopError, WrongTypeError
 from gossip.node import Node as AsyncNode
 from gossip.node_config import NodeConfig, NodeFields
+
+_log = logging.getLogger("gossip")
 
 State = TypeVar("State")
 
@@ -47,6 +51,10 @@ class ProcessNode:
         config = shared_config(dict(settings))
         self._setup(lambda: config, serve)
         self._start_with_servers()
+        if not (serve or may_patch() or "uwsgi" in sys.modules):
+            _log.warning(
+                "with GOSSIP_PATCH=0, a ProcessNode(serve=False) serves only in a lifespan"
+            )
 
     def _setup(self, source: Source, serve: bool) -> None:
         self._lazy = LazyNode(source, lambda _: asyncio.Lock())  # held while apps start

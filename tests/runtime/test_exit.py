@@ -77,10 +77,14 @@ class Worker(rq.Worker):
 
     def perform_job(self, *_):
         nodes.append(start())
-        self.{outcome}()
+        for method in {methods}:
+            getattr(self, method)()
 
-    def {outcome}(self):
-        assert nodes[0].alive()  # RQ saves the outcome first
+def needs_the_node(self):
+    assert nodes[0].alive()
+
+for method in {methods}:
+    setattr(Worker, method, needs_the_node)
 
 Worker().main_work_horse(None, None)
 """
@@ -135,13 +139,16 @@ def test_a_child_of_celery_leaves_although_it_runs_no_exit_handlers():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("outcome", ["success", "failure", "retry"])
-def test_the_process_of_a_job_of_rq_leaves_although_it_runs_no_exit_handlers(outcome):
+@pytest.mark.parametrize(
+    "steps", ["job_success", "job_retry", "job_failure exception", "exception job_failure"]
+)
+def test_the_process_of_a_job_of_rq_leaves_although_it_runs_no_exit_handlers(steps):
     need("rq")
     import rq
 
-    assert hasattr(rq.Worker, method := f"handle_job_{outcome}")
-    assert end_of(RQ_JOB.format(outcome=method)) is gossip.MemberLeft
+    methods = [f"handle_{step}" for step in steps.split()]
+    assert all(hasattr(rq.Worker, method) for method in methods)
+    assert end_of(RQ_JOB.format(methods=methods)) is gossip.MemberLeft
 
 
 @pytest.mark.slow

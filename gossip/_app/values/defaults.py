@@ -8,7 +8,7 @@ from collections.abc import Sized
 
 
 class _Watch(threading.local):
-    has_made_a_value = False
+    has_generated = False
 
 
 watch = _Watch()
@@ -19,4 +19,4 @@ def note_default(value: object, constant: object) -> None:
     """Call it for each field that was missing. `constant` is the field's declared default."""
     is_empty = isinstance(value, Sized) and not len(value)
     if not (is_empty or value is constant or (value == constant) is True):
-        watch.has_made_a_value = True
+        watch.has_generated = True

@@ -116,7 +116,9 @@ class RowCache:
         self.defaults = {key for key in keys if key is not None}
         self.initial = {*self.defaults}
         self.period, self.is_shared = 1, False
-        self._outdated: set[bytes] = set()  # their rows lack a made default, or are empty in vain
+        # The next call writes these rows even without a change: a field has got a generated
+        # default, or a failure has left the row empty.
+        self._outdated: set[bytes] = set()
         self.marked: set[bytes] = set()
         self.unsent: set[bytes] = set()
         self.has_met_storeless = False
@@ -342,7 +344,7 @@ class RowCache:
 
     def _put_row(self, row: Row) -> int:
         """Returns the digest of the entry."""
-        defaults.watch.has_made_a_value = False
+        defaults.watch.has_generated = False
         try:
             entries = [*map(self.entries.codec.decode, rows.pairs_of(row))]
         except ArgumentError as error:
@@ -351,7 +353,7 @@ class RowCache:
         for alias, value in entries:
             self.entries.values[alias] = value  # `Counter.update` would count the pairs
         is_left_over = row.version and not entries and row.key not in self.initial
-        if is_left_over or defaults.watch.has_made_a_value:
+        if is_left_over or defaults.watch.has_generated:
             self._outdated.add(row.key)
         return self.digest(row.key)
 

@@ -57,8 +57,8 @@ class StoredGroup(Group):
     def on_change(self) -> None:
         if self._view is self.ownership.view:
             return
-        self._view = self.ownership.view
-        view, own = self.ownership.view, self.cache.store.id
+        view = self._view = self.ownership.view
+        own = self.cache.store.id
         self._stored.stores = roles.store_ids(view, self.names)
         others = (name for name, id in self._stored.stores.items() if id not in ("", own))
         self._other_store = next((n for n in others if view.roles[n].phase == "active"), None)
@@ -135,7 +135,7 @@ class StoredGroup(Group):
             await self.load_all(start_by, at_once=True)
             return await self._outside.run(argument, call)
         if (check := self._check_cache()) is not None:
-            await asyncio.wait([check], timeout=limits.RECHECK_SECONDS)
+            await _wait_briefly(check, start_by)
         if self._stored.keyless_calls:
             self._stored.note_overlap()
         try:
@@ -158,7 +158,7 @@ class StoredGroup(Group):
             at_once: also those that their former owners have not released yet.
         """
         if (check := self._check_cache()) is not None:
-            await asyncio.wait([check], timeout=limits.RECHECK_SECONDS)
+            await _wait_briefly(check, start_by)
         ownership, left = self.ownership, start_by - clock.monotonic()
         try:
             async with asyncio.timeout(left):
@@ -231,6 +231,12 @@ class StoredGroup(Group):
             await asyncio.sleep(sweep_pause(seconds, len(self.cache.known)))
             with suppress(StoreError):
                 await for_each([*self.cache.known], is_due, self.cache.expire)
+
+
+async def _wait_briefly(check: asyncio.Task[None], start_by: float) -> None:
+    """A store that hangs must not fail a call that needs nothing else from it."""
+    seconds = min(limits.RECHECK_SECONDS, (start_by - clock.monotonic()) / 2)
+    await asyncio.wait([check], timeout=seconds)
 
 
 def _not_loaded(what: str, error: Exception, if_late: str) -> UnavailableError:

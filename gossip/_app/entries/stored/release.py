@@ -91,9 +91,8 @@ class Release:
             return
         group, loader, has_left = self._group, self._stored.loader, self._has_left
         await self._finish_transfers()
-        loaded = await self._stored.keys(
-            has_left
-        )  # first, because an entry may be dropped meanwhile
+        # First, because an entry may be dropped meanwhile.
+        loaded = await self._stored.keys(has_left)
         named = await self.give_up(await select(loader.unloaded(), has_left) + loaded)
         leaves = self._ownership.phase == "draining"
         for member, peer in self._ownership.peers.items():
@@ -123,9 +122,7 @@ class Release:
         """Saves and drops entries. Returns whether their owners have been told of all."""
         group, cache, missing = self._group, self._cache, self._stored.loader.missing
         try:
-            await self._stored.save(
-                [key for key in keys if self._stored.is_saved_when_it_leaves(key)]
-            )
+            await self._stored.save([*filter(self._stored.is_saved_when_it_leaves, keys)])
         except StoreError as error:
             self._stored.report_unsaved(error)
         by_owner: dict[str, list[bytes]] = {}

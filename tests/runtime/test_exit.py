@@ -89,6 +89,27 @@ for method in {methods}:
 Worker().main_work_horse(None, None)
 """
 
+THREAD_HANGS_AT_EXIT = """
+import threading, gossip.blocking, logging
+logging.disable()
+site, began = gossip.blocking.App("site"), threading.Event()
+
+@site.function(timeout=600)
+def export() -> None:
+    began.set()
+    threading.Event().wait()
+
+def call():
+    try:
+        export.at("program")
+    except gossip.GossipError:
+        pass
+
+site.start(node := start(drain_timeout=1))
+threading.Thread(target=call, daemon=True).start()
+began.wait()
+"""
+
 CALL_RUNS_AT_EXIT = """
 import asyncio, threading, gossip.blocking, gossip._io.limits
 gossip._io.limits.LOOP_END_SECONDS = 0.1  # what the exit gets without the setting
@@ -124,6 +145,7 @@ def end_of(program, code=0):
         pytest.param("node = start(); 1 / 0", 1, gossip.MemberFailed, id="exception"),
         pytest.param(SURVIVES_AN_ERROR, 0, gossip.MemberLeft, id="caught-exception"),
         pytest.param(CALL_RUNS_AT_EXIT, 0, gossip.MemberLeft, id="drain-timeout"),
+        pytest.param(THREAD_HANGS_AT_EXIT, 0, gossip.MemberLeft, id="drain-timeout-of-a-thread"),
         pytest.param(FORKS, 0, gossip.MemberFailed, id="only-a-child-exits"),
         pytest.param(ON_A_DAEMON_THREAD, 0, gossip.MemberLeft, id="daemon-thread"),
     ],

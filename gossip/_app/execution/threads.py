@@ -156,7 +156,7 @@ def _register_exit_hook() -> None:
 
 
 def _on_exit() -> None:
-    """Ends the idle threads that Python would join, and waits for all running functions."""
+    """Ends the idle threads that Python would join, and waits for running functions."""
     global _exiting
     _exiting = True
     for worker in _workers.copy():
@@ -164,5 +164,7 @@ def _on_exit() -> None:
             with suppress(ValueError):  # it is not idle
                 worker._pool._idle.remove(worker)
                 worker.wake.release()
+        elif worker._pool._app.node.config.drain_timeout:
+            continue  # the node's later exit hook hands over the keys first, and waits that long
         with worker.busy:
             pass

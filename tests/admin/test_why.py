@@ -48,7 +48,8 @@ async def test_who_suspected_whom_is_remembered_and_told() -> None:
 
 
 async def test_an_agent_calls_a_failed_member_again() -> None:
-    async with agents.agent() as server, Client(str(server.address)) as client:
+    # Or the agent might find the crash by itself, before the claim arrives.
+    async with agents.agent(crash_evidence=False) as server, Client(str(server.address)) as client:
         db = agents.node("db-1", server.node)
         await db.start()
         await server.node.wait_for(2)

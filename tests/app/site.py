@@ -5,6 +5,7 @@ import itertools
 import random
 import time
 from collections import Counter, defaultdict
+from functools import lru_cache
 
 import gossip
 from gossip._app.functions.feature import Calls
@@ -221,11 +222,18 @@ def _usable_keys(name, handover):
     owners, mover, group = handover.ownership, handover._mover, handover.groups["bump"]
     if owners._outdated:
         return
-    for key in KEYS:
-        data = key.encode()
-        is_first = owners.view.servers("bump").owner(data) == name
-        if is_first and not owners.awaited("bump", data) and not mover._batch_with(group, data):
+    answers = tuple(frozenset(each.term.answers) for each in owners.members.known.values())
+    for key in _released_keys(name, owners.waits, answers):
+        if not mover._batch_with(group, key.encode()):
             yield key
+
+
+@lru_cache(maxsize=32)
+def _released_keys(name, waits, answers):
+    """A refresh replaces `waits`, so without one only `answers` can change the result."""
+    servers = waits.view.servers("bump")
+    own = (key for key in KEYS if servers.owner(key.encode()) == name)
+    return [key for key in own if not (waits and waits.awaited("bump", key.encode()))]
 
 
 def never_at(sick, pools):

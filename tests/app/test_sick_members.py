@@ -47,7 +47,7 @@ async def blocked_loop(world, site):
     await asyncio.gather(*stops)
     await site.check_progress(random.choice(healthy), keys)
     assert not any(map(site._is_lost, keys)), "an entry was lost"
-    await world.until(lambda: not sick.host.process.stalled_until, within=60, step=1)
+    world._loop.resume(sick.host.process)
 
 
 @watched

@@ -94,7 +94,8 @@ async def test_a_stop_also_ends_the_children_of_a_running_handler(tmp_path, monk
     monkeypatch.chdir(tmp_path)
     os.mkfifo("pipe")
     pipe, pid = os.open("pipe", os.O_RDONLY | os.O_NONBLOCK), tmp_path / "pid"
-    script = "exec 3>pipe; sleep 600 <&- & echo $! >new; mv new pid; wait"
+    # Its input comes only once the start is complete.
+    script = "read input; exec 3>pipe; sleep 600 <&- & echo $! >new; mv new pid; wait"
     handler = asyncio.create_task(_run_handler(["sh", "-c", script], None, "1"))
     await until(pid.exists)
     try:

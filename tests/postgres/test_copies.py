@@ -8,7 +8,7 @@ import pytest
 
 import gossip
 from gossip._app import limits
-from gossip._app.other_stores import OtherStores
+from gossip._app.peers.other_stores import OtherStores
 from tests.interop.lab.postgres import POSTGRES
 from tests.support.nodes import serf_node
 from tests.support.postgres import PASSWORD, Postgres

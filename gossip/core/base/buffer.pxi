@@ -53,12 +53,14 @@ cdef uint8_t* buffer_realloc(buffer_t* b, size_t cap) noexcept nogil:
     return <uint8_t*>data
 
 
-cdef bint buffer_reserve(buffer_t* b, size_t extra) noexcept nogil:
+cdef inline bint buffer_reserve(buffer_t* b, size_t extra) noexcept nogil:
     """Reserves `extra` more bytes. This can move the data, which invalidates slices into it."""
+    return extra <= b.cap - b.len or buffer_grow(b, extra)
+
+
+cdef bint buffer_grow(buffer_t* b, size_t extra) noexcept nogil:
     cdef size_t cap = b.cap
     cdef uint8_t* data
-    if extra <= b.cap - b.len:
-        return True
     if extra > (<size_t>-1 >> 1) - b.len:
         return False
     if cap < 64:

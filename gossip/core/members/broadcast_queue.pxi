@@ -242,9 +242,8 @@ cdef inline void bucket_drop(bucket_t* bucket, broadcast_t* item) noexcept nogil
 
 # ---- tiers
 
-cdef tier_t* queue_tier(queue_t* self, uint32_t transmits) noexcept nogil:
-    """The tier for this transmit count, allocated on demand; NULL if out of memory or beyond
-    BROADCAST_TIERS_MAX."""
+cdef tier_t* queue_allocate_tier(queue_t* self, uint32_t transmits) noexcept nogil:
+    """NULL if out of memory or beyond BROADCAST_TIERS_MAX."""
     cdef uint32_t capacity
     cdef tier_t* tiers
     cdef tier_t* tier
@@ -268,7 +267,14 @@ cdef tier_t* queue_tier(queue_t* self, uint32_t transmits) noexcept nogil:
     return tier
 
 
-cdef page_t* tier_page(queue_t* self, tier_t* tier, uint32_t number) noexcept nogil:
+cdef inline tier_t* queue_tier(queue_t* self, uint32_t transmits) noexcept nogil:
+    """The tier for this transmit count, allocated on demand; NULL if that fails."""
+    if transmits < self.tier_capacity and self.tiers[transmits].summary != NULL:
+        return &self.tiers[transmits]
+    return queue_allocate_tier(self, transmits)
+
+
+cdef inline page_t* tier_page(queue_t* self, tier_t* tier, uint32_t number) noexcept nogil:
     """The page, allocated on demand; NULL if out of memory."""
     cdef page_t* page = tier.pages[number]
     if page != NULL:
@@ -317,7 +323,7 @@ cdef uint32_t tier_shortest(const tier_t* tier) noexcept nogil:
     return (number << 6) + lowest_bit_zeros(tier.pages[number].lengths)
 
 
-cdef bint queue_put(queue_t* self, broadcast_t* item, uint32_t transmits) noexcept nogil:
+cdef inline bint queue_put(queue_t* self, broadcast_t* item, uint32_t transmits) noexcept nogil:
     """Inserts an item into a tier. Returns False, and changes nothing, if out of memory."""
     cdef uint32_t bit = item.length & 63
     cdef page_t* page
@@ -522,6 +528,7 @@ cdef uint32_t queue_fill_packet(
     cdef bint more = True
     cdef tier_t* tier
     cdef broadcast_t* item
+    cdef broadcast_t* older = NULL
     if self.count == 0:
         return 0
     if self.order != ORDER_LENGTH:
@@ -530,14 +537,17 @@ cdef uint32_t queue_fill_packet(
     transmits = self.lowest
     last = self.highest
     while more and transmits <= last and used + overhead < limit:
-        tier = &self.tiers[transmits]
-        length = -1
-        if tier.count:
-            length = tier_longest(tier, min(limit - used - overhead, self.max_length))
-        if length < 0:
-            transmits += 1
-            continue
-        item = tier.pages[length >> 6].buckets[length & 63].newest
+        item = older        # as long as the last item: if it fits, no longer one does
+        if item == NULL or used + overhead + item.length > limit:
+            tier = &self.tiers[transmits]
+            older, length = NULL, -1
+            if tier.count:
+                length = tier_longest(tier, min(limit - used - overhead, self.max_length))
+            if length < 0:
+                transmits += 1
+                continue
+            item = tier.pages[length >> 6].buckets[length & 63].newest
+        older = item.older
         queue_unlink(self, item)
         more = take(ctx, broadcast_payload(item))
         used += overhead + item.length

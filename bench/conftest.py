@@ -11,6 +11,7 @@ import json
 import os
 import shutil
 import sys
+import time
 from collections.abc import Callable, Generator
 from dataclasses import asdict
 from pathlib import Path
@@ -33,6 +34,8 @@ from bench.support.figures import DECLARED, TARGETS, Figures  # noqa: E402
 
 ROUNDS, TURNS = 5, 21
 REPEATS = 2
+DISTURBED = 1.2  # the reference loop's time over its best, from which a core counts as shared
+WAIT_SECONDS = 30  # how long one repeated benchmark waits for a core that is not shared
 CORE = "throughput_", "core_", "round_", "ping_go", "fill_", "memory_"
 """With `-m core`, `--all-targets` asks for the figures whose names begin so, and for the counts."""
 ABOUT_SUMMARY = """\
@@ -43,6 +46,7 @@ FIGURES = ROOT / "build" / "bench" / "figures.json"
 _figures = Figures(counts.expected(), tables.processor())
 _headlines: dict[tuple[str, str], list[tables.Headline]] = {}
 _extra: dict[str, Any] = {}
+_reference_times: list[float] = []
 
 Measure = Callable[[], float]
 
@@ -195,18 +199,31 @@ def compare(benchmark: Any) -> Callable[..., list[float]]:
     return run
 
 
+def wait_for_whole_core(reference: Measure, deadline: float) -> None:
+    """A busy hyperthread, which may belong to another virtual machine, halves the speed of this
+    one. The reference loop suffers less than the core, so even their ratio rises, by a third."""
+    while time.monotonic() < deadline and reference() > DISTURBED * min(_reference_times):
+        pass
+
+
 @pytest.fixture
-def paired(benchmark: Any) -> Callable[..., list[float]]:
+def paired(
+    benchmark: Any, reference: Measure, request: pytest.FixtureRequest
+) -> Callable[..., list[float]]:
     """Runs the subject and its peers in many short turns. Returns the subject's median, and for
     each peer that median times the median of its ratios to the subject.
 
     The speed of a virtual machine drifts. Within one turn it is nearly the same for all.
     """
+    is_repeat = request.node.nodeid in _figures.tests.values()
+    deadline = time.monotonic() + WAIT_SECONDS * is_repeat
 
     def run(subject: Measure, *others: Measure) -> list[float]:
         turns: list[list[float]] = []
         benchmark.pedantic(
-            lambda: turns.append([each() for each in (subject, *others)]), rounds=TURNS
+            lambda: turns.append([each() for each in (subject, *others)]),
+            setup=lambda: wait_for_whole_core(reference, deadline),
+            rounds=TURNS,
         )
         benchmark.extra_info["measured"] = turns
         typical = median(turn[0] for turn in turns)
@@ -224,7 +241,8 @@ def reference() -> Measure:
     def run() -> float:
         taken = library.reference_pings(joined, length, len(batch), rounds)
         assert taken > 0
-        return float(taken / (rounds * len(batch)))
+        _reference_times.append(taken / (rounds * len(batch)))
+        return _reference_times[-1]
 
     return run
 

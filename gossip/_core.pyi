@@ -107,8 +107,8 @@ VERDICT_NAMES: tuple[str, ...]
 
 def is_old_news(relation: int, more: bool) -> bool: ...
 def heaviest(key: bytes, seeds: bytes) -> int:
-    """Rendezvous hashing: returns the index of the seed (8 bytes each) that gives the key (4 to 64
-    bytes) the highest XXH3-64. The first one wins a tie."""
+    """Rendezvous hashing: returns the index of the seed (8 bytes each) that gives the key the
+    highest XXH3-64. The first one wins a tie."""
 
 def uncount(*objects: object) -> None:
     """Enables deferred reference counting for these objects on free-threaded Python: only the

@@ -346,9 +346,4 @@ def _heaviest(n: int, weights: list[int]) -> list[int]:
 
 def _owner(key: bytes, members: Sequence[Member], packed: bytes) -> Member | None:
     """The member with the highest weight. packed: the members' seeds."""
-    if not members:
-        return None
-    if 4 <= len(key) <= 64:
-        return members[heaviest(key, packed)]
-    weights = _weights(key, memoryview(packed).cast("Q"))
-    return members[weights.index(max(weights))]
+    return members[heaviest(key, packed)] if members else None

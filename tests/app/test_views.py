@@ -1,5 +1,6 @@
 """The rules of docs/internals/protocol/app.md that need no I/O: views, votes, vouches and waits."""
 
+import random
 from itertools import count
 
 import pytest
@@ -167,3 +168,11 @@ def test_among_three_versions_a_key_waits_for_any_member_that_has_not_released()
     members = member("n", THREE), member("a"), member("b", TWO)
     assert Waits("n", view_of(*members), pending=[members[1]]).awaited("f", b"k") == "a"
     assert Waits("n", view_of(*members)).awaited("f", b"k") is None
+
+
+def test_the_owner_of_a_key_of_any_length_is_found_without_a_ranking(monkeypatch):
+    servers, chance = Servers(f"w{number}" for number in range(50)), random.Random(1)
+    keys = [chance.randbytes(size) for size in (*range(132), 241, 1024) for _ in range(3)]
+    first = [servers.ranking(key)[0] for key in keys]
+    monkeypatch.delattr(Servers, "ranking")
+    assert [*map(servers.owner, keys)] == first

@@ -80,11 +80,7 @@ class Servers:
         self.seeds = array("Q", map(seed_of, self.names)).tobytes()
 
     def owner(self, key: bytes) -> str | None:
-        if not self.names:
-            return None
-        if 4 <= len(key) <= 64:
-            return self.names[heaviest(key, self.seeds)]
-        return self.ranking(key)[0]
+        return self.names[heaviest(key, self.seeds)] if self.names else None
 
     def ranking(self, key: bytes) -> list[str]:
         """All members in order of preference for this key: the owner, then its successor, and so

@@ -2,13 +2,15 @@
 # call.
 #
 # The weight is XXH3-64 of the key, seeded with the hash of the member's name. Calling the xxhash
-# package for each member takes twenty times as long. Only keys of 4 to 64 bytes are supported, for
-# which XXH3 is simple.
+# package for each member takes twenty times as long. So XXH3 is computed here for keys of up to
+# 128 bytes, for which it is simple. The package weighs longer keys.
 
-cdef uint64_t[8] RING_SECRET  # the first 64 bytes of XXH3's default secret
+cdef uint64_t[16] RING_SECRET  # the first 128 bytes of XXH3's default secret
 RING_SECRET[:] = [
     0xBE4BA423396CFEB8, 0x1CAD21F72C81017C, 0xDB979083E96DD4DE, 0x1F67B3B7A4A44072,
     0x78E5C0CC4EE679CB, 0x2172FFCC7DD05A82, 0x8E2443F7744608B8, 0x4C263A81E69035E0,
+    0xCB00C391BB52283C, 0xA32E531B8B65D088, 0x4EF90DA297486471, 0xD8ACDEA946EF1938,
+    0x3F349CE33F76FAA8, 0x1D4F0BC7C7BBDCF9, 0x3159B4CD4BE0518A, 0x647378D9C97E9FC8,
 ]
 
 cdef extern from *:
@@ -16,7 +18,7 @@ cdef extern from *:
 
 
 cdef struct ring_key_t:
-    uint64_t[8] words   # ordered to pair up with the words of the secret
+    uint64_t[16] words  # ordered to pair up with the words of the secret
     uint32_t count
     uint64_t size
 
@@ -29,16 +31,20 @@ cdef inline uint64_t ring_word(slice_t key, uint32_t at) noexcept nogil:
 cdef ring_key_t ring_key(slice_t key) noexcept nogil:
     cdef ring_key_t read
     cdef uint32_t i, at
-    memset(&read, 0, sizeof(read))
-    read.size = key.len
-    if key.len <= 8:
+    read.size, read.count, read.words[0], read.words[1] = key.len, 0, 0, 0
+    if not 0 < key.len <= sizeof(read.words):
+        return read
+    if key.len <= 3:
+        read.words[0] = (<uint64_t>slice_at(key, key.len // 2) << 24 | slice_at(key, 0) << 16
+                         | key.len << 8 | slice_at(key, key.len - 1))
+    elif key.len <= 8:
         read.words[0] = (load_u32_little(slice_from(key, key.len - 4).ptr)
                          | <uint64_t>load_u32_little(key.ptr) << 32)
     elif key.len <= 16:
         read.words[0] = ring_word(key, 0)
         read.words[1] = ring_word(key, key.len - 8)
     else:  # 16 bytes from the beginning, 16 from the end, and so on to the middle
-        read.count = 4 if key.len <= 32 else 8
+        read.count = 4 * ((key.len + 31) // 32)
         for i in range(0, read.count, 2):
             at = key.len - 4 * (i + 2) if i & 2 else 4 * i
             read.words[i] = ring_word(key, at)
@@ -58,6 +64,13 @@ cdef inline uint64_t ring_fold(uint64_t a, uint64_t b) noexcept nogil:
 cdef inline uint64_t ring_weigh(const ring_key_t* key, uint64_t seed) noexcept nogil:
     cdef uint64_t word, other
     cdef uint32_t i
+    if key.size <= 3:
+        word = RING_SECRET[7] ^ RING_SECRET[8] ^ seed
+        if key.size:
+            word = key.words[0] ^ (<uint32_t>(RING_SECRET[0] ^ RING_SECRET[0] >> 32) + seed)
+        word = (word ^ (word >> 33)) * <uint64_t>0xC2B2AE3D27D4EB4F
+        word = (word ^ (word >> 29)) * <uint64_t>0x165667B19E3779F9
+        return word ^ (word >> 32)
     if key.size <= 8:
         seed ^= ring_swap(seed) & <uint64_t>0xFFFFFFFF00000000
         word = key.words[0] ^ ((RING_SECRET[1] ^ RING_SECRET[2]) - seed)
@@ -85,12 +98,14 @@ def heaviest(bytes key not None, bytes seeds not None):
     cdef const uint64_t* each = <const uint64_t*>packed.ptr
     cdef uint32_t i, found = 0
     cdef uint64_t weight, most = 0
-    cdef ring_key_t read
-    if not 4 <= data.len <= 64:
-        raise ValueError("the key must have 4 to 64 bytes")
-    read = ring_key(data)
+    cdef ring_key_t read = ring_key(data)
+    if data.len > sizeof(read.words):
+        import xxhash  # here, because `import gossip` must not load it
     for i in range(packed.len // 8):
-        weight = ring_weigh(&read, each[i])
+        if data.len <= sizeof(read.words):
+            weight = ring_weigh(&read, each[i])
+        else:
+            weight = xxhash.xxh3_64_intdigest(key, each[i])
         if weight > most:
             found, most = i, weight
     return found

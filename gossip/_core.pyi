@@ -6,6 +6,7 @@ from typing import Any, Protocol, Self, TypeAlias, final
 from typing_extensions import disjoint_base
 
 from gossip._core_events import CoreEvent, MemberRow, StreamCommand
+from gossip.members import Member
 
 # build information
 
@@ -74,6 +75,17 @@ SERF_TYPE_NAMES: dict[int, str]
 
 def decode_serf(data: bytes) -> dict[str, Any]: ...
 def decode_own(data: bytes) -> dict[str, Any]: ...
+def decode_tags(meta: bytes, internal: bool = False) -> dict[str, str]:
+    """Decodes the tags that users see, or else the internal ones. A damaged map is read up to the
+    error. Metadata that is not a map is the value of `role`, even if it is empty, as in Serf."""
+
+def is_internal_tag(tag: str, text: str) -> bool:
+    """Whether this library uses the tag internally, and so hides it from users."""
+
+def member_of(row: MemberRow, tagged: bool = False) -> Member:
+    """tagged: whether the metadata holds tags, as that of a `Node` does."""
+
+def members_of(rows: list[MemberRow], tagged: bool = False) -> list[Member]: ...
 def encode_serf(name: str, body: dict[str, Any]) -> bytes: ...
 
 RESULT_NAMES: dict[int, str]

@@ -29,6 +29,7 @@ include "core/wire/lzw.pxi"            # LZW compression, compatible with Go's
 include "core/wire/messages.pxi"       # memberlist's messages and their field tables
 include "core/wire/codec.pxi"          # table-driven message encoding and decoding
 include "core/wire/serf_messages.pxi"  # Serf's messages and their field tables
+include "core/wire/tags.pxi"           # the tags in a member's metadata
 include "core/wire/crc.pxi"            # CRC-32
 include "core/wire/aead.pxi"           # the cipher interface, nonces, replay protection
 include "core/wire/packet.pxi"         # datagram envelopes: parsing and building
@@ -131,6 +132,8 @@ include "core/state/dispatch.pxi"         # entry points from memberlist and Ser
 include "core/bindings/serf_converters.pxi"  # converts Serf's events to Python tuples
 include "core/bindings/message_decoder.pxi"  # decodes Node's own messages to dictionaries
 include "core/bindings/converters.pxi"      # converts rows, events and commands to tuples
+include "core/bindings/tags.pxi"            # decodes tags to dictionaries
+include "core/bindings/member_objects.pxi"  # makes `Member` objects of rows
 include "core/bindings/lock.pxi"            # the lock of a core that a worker thread shares
 include "core/bindings/deferred_refcount.pxi"  # deferred reference counting
 include "core/bindings/construct.pxi"       # construction and destruction of a Swim

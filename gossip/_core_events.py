@@ -7,17 +7,13 @@ against the types declared here.
 
 from __future__ import annotations
 
-import gc
 import ipaddress
-from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
-from functools import lru_cache
-from itertools import repeat
 from operator import itemgetter
 from typing import Final, Literal, TypeAlias, assert_never, cast
 
-from gossip._core import FAULT_TEXTS_BY_NAME
+from gossip._core import FAULT_TEXTS_BY_NAME, member_of
 from gossip.events import (
     Event,
     Isolated,
@@ -38,7 +34,7 @@ from gossip.events import (
     StateReceived,
     SuspicionConfirmed,
 )
-from gossip.members import MEMBER_SLOTS, Address, EncodedTags, Member, Status, decode_name
+from gossip.members import Address, Member, Status, decode_name
 
 MemberRow: TypeAlias = tuple[bytes, bytes, int, bytes, bytes, int, int, int, bool]
 """A member as the core reports it: name, IP address (4 or 16 bytes), port, metadata, six version
@@ -160,96 +156,12 @@ StreamCommand: TypeAlias = (
 Named: TypeAlias = tuple[Literal["named"], str, PublicEvent]
 MemberlistEvent: TypeAlias = PublicEvent | DriverEvent | Named
 
-# The public status for each state number of the core. A member that `accept_member` has refused, or
-# has not yet decided on, counts as alive.
-_STATUSES = (
-    Status.ALIVE,
-    Status.SUSPECT,
-    Status.FAILED,
-    Status.LEFT,
-    Status.ALIVE,
-    Status.ALIVE,
-    Status.LEAVING,
-)
-
 STATES = {Status.ALIVE: 0, Status.SUSPECT: 1, Status.FAILED: 2, Status.LEFT: 3}
-
-
-TagsOf: TypeAlias = Callable[[bytes], tuple[EncodedTags, Mapping[str, str]]]
-
-_NO_TAGS: Mapping[str, str] = {}
-_OCTETS = [*map(str, range(256))]
-_shared_tuple: Callable[[bytes], tuple[int, ...]] = lru_cache(maxsize=16)(tuple)
 
 
 def packed(address: Address) -> bytes:
     """The 4 or 16 bytes of an address; a v4-in-v6 address stays as it was written."""
     return ipaddress.ip_address(address.host).packed
-
-
-def member_of(
-    row: MemberRow, tagged: tuple[EncodedTags, Mapping[str, str]] | None = None
-) -> Member:
-    """tagged: for a `Node`, the row's metadata and the tags in it."""
-    name, ip, port, meta, versions, state, incarnation, since_ns, silent = row
-    meta, tags = tagged or (meta, _NO_TAGS)
-    return Member(
-        decode_name(name),
-        Address.from_bytes(ip, port),
-        meta,
-        _STATUSES[state],
-        incarnation,
-        _shared_tuple(versions),
-        since_ns / 1e9,
-        tags,
-        silent,
-    )
-
-
-def members_of(rows: list[MemberRow], tags_of: TagsOf | None = None) -> list[Member]:
-    """`member_of` for many rows. The garbage collector is paused: in a large pool, its repeated
-    scans of the new objects would take longer than the conversion.
-
-    tags_of: for a `Node`, returns `tagged` for a row's metadata.
-    """
-    collects = gc.isenabled()
-    if collects:  # only if it is on: if another thread has paused it, that thread also resumes it
-        gc.disable()
-    try:
-        members = [*map(object.__new__, repeat(Member, len(rows)))]
-        if rows:
-            for slot, values in zip(MEMBER_SLOTS, _columns(rows, tags_of), strict=True):
-                deque(map(slot.__set__, members, values), maxlen=0)
-        return members
-    finally:
-        if collects:
-            gc.enable()
-
-
-def _columns(rows: list[MemberRow], tags_of: TagsOf | None) -> tuple[Iterable[object], ...]:
-    """The values of each field of `Member`. Converting a column with `map` runs no Python code for
-    each member, and so takes a third of the time of `member_of`."""
-    names, ips, ports, metas, versions, states, incarnations, since, silent = zip(
-        *rows, strict=True
-    )
-    tags: Iterable[object] = repeat(_NO_TAGS)
-    if tags_of is not None:
-        metas, tags = zip(*map(tags_of, metas), strict=True)
-    addresses: Iterable[object] = map(Address.from_bytes, ips, ports)
-    if {*map(len, ips)} == {4}:
-        hosts = [f"{_OCTETS[a]}.{_OCTETS[b]}.{_OCTETS[c]}.{_OCTETS[d]}" for a, b, c, d in ips]
-        addresses = map(tuple.__new__, repeat(Address), zip(hosts, ports, strict=True))
-    return (
-        map(bytes.decode, names, repeat("utf-8"), repeat("surrogateescape")),
-        addresses,
-        metas,
-        [_STATUSES[state] for state in states],
-        incarnations,
-        map(_shared_tuple, versions),
-        [ns / 1e9 for ns in since],
-        tags,
-        silent,
-    )
 
 
 def without_serf(event: CoreEvent) -> MemberlistEvent:

@@ -173,7 +173,7 @@ class Member(Jsonable):
 
 
 MEMBER_SLOTS = tuple(vars(Member)[each.name] for each in fields(Member))
-"""The descriptors of the fields, in their order, for code that creates many members at once."""
+"""The descriptors of the fields, in their order, through which the core fills a new member."""
 
 _tags = vars(Member)["tags"]
 # Members are cached and shared, so each caller gets its own copy of the tags.

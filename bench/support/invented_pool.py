@@ -14,7 +14,7 @@ from gossip._serf.tags import encode_tags
 
 @asynccontextmanager
 async def node(members: int) -> AsyncIterator[gossip.Node]:
-    """Every second member has the tag `role="web"`."""
+    """Every second member has the tag `role="web"`, and each has an `id` of its own."""
     running = await gossip.Node(
         "a",
         bind="127.0.0.1:0",
@@ -37,12 +37,13 @@ async def node(members: int) -> AsyncIterator[gossip.Node]:
 
 
 def announce(to: gossip.Node, number: int, incarnation: int = 1) -> None:
+    tags = {"role": "web" if number % 2 else "db", "version": str(incarnation), "id": str(number)}
     body = {
         "Incarnation": incarnation,
         "Node": f"node-{number}".encode(),
         "Addr": (0x7FC00000 + number).to_bytes(4),
         "Port": 9,
-        "Meta": encode_tags({"role": "web" if number % 2 else "db", "version": str(incarnation)}),
+        "Meta": encode_tags(tags),
         "Vsn": bytes([1, 5, 5, 2, 5, 5]),
     }
     packet = encode_message("alive", body), bytes([127, 192, 0, 0]), 9

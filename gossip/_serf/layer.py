@@ -12,7 +12,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import Generic, Protocol, TypeVar
 
-from gossip._core import Records, Rng, Serf, Swim
+from gossip._core import Records, Rng, Serf, Swim, is_internal_tag, member_of, members_of
 from gossip._core_events import (
     ROW_META,
     ROW_NAME,
@@ -22,14 +22,12 @@ from gossip._core_events import (
     MemberlistEvent,
     MemberRow,
     event_of,
-    member_of,
-    members_of,
 )
 from gossip._serf.coalesce_timer import Clock, Coalescer
 from gossip._serf.coordinates import Coordinate, CoordinateCache, encode_ping_payload
 from gossip._serf.query_arguments import INTERNAL, QueryParams, checked_text
 from gossip._serf.query_filters import Patterns, exact_pattern
-from gossip._serf.tags import STATE, decode_tags, encode_tags, is_internal, shared_tags
+from gossip._serf.tags import STATE, decode_tags, encode_tags
 from gossip._util.validation import check_tags
 from gossip.errors import ArgumentError, ConfigError, QueueFullError, StateError
 from gossip.events import (
@@ -189,7 +187,7 @@ class Layer(ABC, Generic[Q]):
     # Reading state.
 
     def members(self) -> list[Member]:
-        return members_of(self.serf.members(), shared_tags)
+        return members_of(self.serf.members(), tagged=True)
 
     def changed_members(self, since: int) -> tuple[int, set[str] | None]:
         position, names = self.core.changed_members(since)
@@ -205,7 +203,7 @@ class Layer(ABC, Generic[Q]):
 
     def member_of(self, row: MemberRow) -> Member:
         """Converts a member row, decoding its tags."""
-        return member_of(row, shared_tags(row[ROW_META]))
+        return member_of(row, tagged=True)
 
     def coordinate(self, name: str) -> Coordinate | None:
         """The local coordinate, or the one that a member sent in its last ack."""
@@ -428,7 +426,9 @@ class Layer(ABC, Generic[Q]):
             announced = tags | STATE
         meta = encode_tags(announced, self.config.delegate_protocol_version)
         self._internal = {
-            tag: text for tag, text in tags.items() if tag not in STATE and is_internal(tag, text)
+            tag: text
+            for tag, text in tags.items()
+            if tag not in STATE and is_internal_tag(tag, text)
         }
         self.tags = {tag: text for tag, text in tags.items() if tag not in self._internal}
         return meta

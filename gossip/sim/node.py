@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol, TypeAlias, TypeVar
 
-from gossip._core_events import member_of
+from gossip._core import member_of
 from gossip._serf.coordinates import Coordinate
 from gossip._serf.layer import MESSAGE
 from gossip._serf.query_arguments import checked_query

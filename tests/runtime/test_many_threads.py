@@ -10,7 +10,6 @@ import threading
 import pytest
 
 import gossip
-from gossip._core_events import members_of
 from tests.support import many_threads
 from tests.support.nodes import SECONDS_MAX, blocking_node
 
@@ -66,16 +65,3 @@ def test_a_closed_node_does_not_keep_descriptors_until_it_is_collected():
         bell = a._node._driver._worker.fileno()
     with pytest.raises(OSError, match="Bad file descriptor"):
         os.fstat(bell)
-
-
-def test_two_threads_that_pause_the_garbage_collector_leave_it_on(monkeypatch):
-    def off_until_the_other_thread_is_done():
-        gc.enable()
-        return False
-
-    with monkeypatch.context() as patch:
-        patch.setattr(gc, "isenabled", off_until_the_other_thread_is_done)
-        members_of([])
-    stayed_on = gc.isenabled()
-    gc.enable()
-    assert stayed_on

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 import gossip
-from gossip._core import Swim, encode_message
-from gossip._core_events import event_of, member_of
+from gossip._core import Swim, encode_message, member_of
+from gossip._core_events import event_of
 from gossip._runtime.handles.subscriptions import EventBus
 from tests.support.nodes import alive
 

@@ -9,12 +9,17 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
-from gossip._core import Envelope, StreamReader, capability_bit, encode_message, encode_stream
-from gossip._core_events import member_of
+from gossip._core import (
+    Envelope,
+    StreamReader,
+    capability_bit,
+    encode_message,
+    encode_stream,
+    member_of,
+)
 from gossip._io.seed_resolver import SeedError, parse_seed, resolve
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._runtime.diagnostics import report_request
-from gossip._serf.tags import shared_tags
 from gossip.errors import RequestError
 from gossip.members import AGENT_VERSION, Address, Member, encode_name
 
@@ -180,7 +185,7 @@ def _member(node: dict[str, Any]) -> Member:
     versions = _bytes(node["Vsn"]).ljust(6, b"\0")
     place = _bytes(node["Addr"]), node["Port"]
     row = _bytes(node["Name"]), *place, meta, versions, node["State"], node["Incarnation"], 0
-    return member_of((*row, False), shared_tags(meta) if versions[5] >= _SERF_SINCE else None)
+    return member_of((*row, False), tagged=versions[5] >= _SERF_SINCE)
 
 
 def _bytes(field: Any) -> bytes:

@@ -11,15 +11,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Protocol, TypeVar
 
-from gossip._core import Swim
-from gossip._core_events import (
-    CoreEvent,
-    MemberlistEvent,
-    MemberRow,
-    member_of,
-    members_of,
-    without_serf,
-)
+from gossip._core import Swim, member_of, members_of
+from gossip._core_events import CoreEvent, MemberlistEvent, MemberRow, without_serf
 from gossip._io.tasks import Tasks
 from gossip._runtime.diagnostics.event_log import EventLog
 from gossip._runtime.diagnostics.problems import Problems

@@ -93,12 +93,13 @@ class AliveMembers:
         return event is not None
 
     def _put(self, member: Member) -> None:
-        if self.matches(member):
+        if self.select([member]):
             self._found[member.name] = member
         else:
             self._found.pop(member.name, None)
         if member.status is Status.LEAVING:
             self._leaving.add(member.name)
 
-    def matches(self, member: Member) -> bool:
-        return member.status in _UP and has_tags(member, self._tags)
+    def select(self, members: list[Member]) -> list[Member]:
+        tags = self._tags
+        return [one for one in members if one.status in _UP and (not tags or has_tags(one, tags))]

@@ -54,16 +54,16 @@ class MemberLists:
         return members
 
     def alive(self, tags: Mapping[str, str]) -> list[Member]:
-        matches, key = AliveMembers(tags).matches, tuple(tags.items())
+        select, key = AliveMembers(tags).select, tuple(tags.items())
         since, members = self._alive.get(key, (0, []))
         position, names = self._layer.changed_members(since)
         everyone = self.all()
         if names is None:
-            members = [*filter(matches, everyone)]
+            members = select(everyone)
         elif names:
             members = members.copy()
             for name in names:
-                members[locate(members, name)] = filter(matches, everyone[locate(everyone, name)])
+                members[locate(members, name)] = select(everyone[locate(everyone, name)])
         if not since and len(self._alive) >= LISTS_MAX:
             self._alive = {}
         self._alive[key] = position, members

@@ -1,12 +1,14 @@
 """The list of a large pool costs as much a member as that of a small one."""
 
 import gc
+import pickle
 
 import pytest
 
 import gossip
-from gossip._core_events import member_of, members_of
-from gossip._serf.tags import shared_tags
+from gossip._core import member_of, members_of
+from gossip._serf.tags import encode_tags
+from tests.support.call_counts import python_calls
 
 ROWS = [
     (
@@ -45,10 +47,37 @@ def test_the_collector_stays_off_where_the_program_has_turned_it_off():
         gc.enable()
 
 
-@pytest.mark.parametrize("ip", [bytes(4), bytes(range(16)), bytes(10) + b"\xff\xff\1\2\3\4", b"\1"])
-def test_many_rows_become_the_same_members_as_single_ones(ip):
-    rows = [ROWS[300], (b"\xff", ip, 1, b"\xff\x81\xa1a\xa1b", bytes(range(6)), 6, 7, 10**9, True)]
-    assert members_of(rows) == [member_of(row) for row in rows]
-    tagged = members_of(rows, shared_tags)
-    assert tagged == [member_of(row, shared_tags(row[3])) for row in rows]
-    assert (tagged[1].tags, type(tagged[1].address)) == ({"a": "b"}, gossip.Address)
+@pytest.mark.parametrize(
+    ("ip", "host"),
+    [
+        (bytes((0, 9, 10, 99)), "0.9.10.99"),
+        (bytes((100, 205, 255, 110)), "100.205.255.110"),
+        (bytes(15) + b"\1", "::1"),
+        (bytes(10) + b"\xff\xff\1\2\3\4", "1.2.3.4"),
+        (b"\1", "01"),
+    ],
+)
+def test_a_row_becomes_the_member_that_the_constructor_makes(ip, host):
+    meta = encode_tags({"a": "b", "gs": "1"})
+    row = (b"\xff", ip, 1, meta, bytes(range(6)), 6, 7, 10**9, True)
+    fields = "\udcff", gossip.Address(host, 1), meta, gossip.Status.LEAVING, 7, (*range(6),), 1.0
+    assert member_of(row) == gossip.Member(*fields, {}, True)
+    [tagged] = members_of([row], tagged=True)
+    assert tagged == gossip.Member(*fields, {"a": "b"}, True) == pickle.loads(pickle.dumps(tagged))
+    assert (type(tagged.address), tagged.meta.decode()[:4]) == (gossip.Address, "\\xff")
+
+
+def test_a_row_that_a_peer_has_damaged_raises():
+    for at, value in (5, 99), (0, None), (1, "text"):
+        with pytest.raises((IndexError, TypeError)):
+            member_of((*ROWS[0][:at], value, *ROWS[0][at + 1 :]))
+    with pytest.raises(IndexError):
+        member_of(ROWS[0][:-1])
+
+
+def test_no_python_code_runs_for_members_with_tags_of_their_own():
+    rows = [(*row[:3], encode_tags({"id": f"{row[0]!r:30}"}), *row[4:]) for row in ROWS[:1000]]
+    with python_calls() as calls:
+        members = members_of(rows, tagged=True)
+    assert calls == []
+    assert members[999].tags["id"].startswith("b'm-999'")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from gossip._core import pack
-from gossip._serf.tags import decode_tags, encode_tags
+from gossip._serf.tags import decode_tags, encode_tags, internal_tags
 from gossip.errors import ArgumentError
 from tests.support.vectors import Vector, ids, load
 
@@ -47,6 +47,24 @@ def test_what_stands_before_a_fault_counts() -> None:
 def test_strings_are_read_in_every_form_a_library_may_write() -> None:
     assert decode_tags(b"\xff\x81\xd9\x01a\xc4\x011") == {"a": "1"}
     assert decode_tags(b"\xff\x81\x91\x61\xc0") == {"a": ""}
+
+
+def test_an_array_is_text_only_if_each_item_is_an_octet() -> None:
+    assert decode_tags(b"\xff\x81\x92\xcc\xff\xd0\x61\x92\xc3\xc2") == {"\udcffa": "\1\0"}
+    for item in b"\xc0", b"\xff", b"\xcd\x01\x00", b"\xa1a", b"\x90", b"":
+        assert decode_tags(b"\xff\x82\xa1a\xa0\xa1b\x91" + item) == {"a": ""}
+
+
+def test_the_last_value_of_a_tag_decides_whether_it_is_internal() -> None:
+    meta = b"\xff\x82\xa2gs\xa1%b\xa2gs\xa1%b"
+    hidden, shown = meta % (b"2", b"1"), meta % (b"1", b"2")
+    assert (decode_tags(hidden), internal_tags(hidden)) == ({}, {"gs": "1"})
+    assert (decode_tags(shown), internal_tags(shown)) == ({"gs": "2"}, {})
+
+
+def test_the_shortest_tag_of_a_raft_engine_is_internal() -> None:
+    value = f"1 {'a' * 16} -"
+    assert internal_tags(encode_tags({"raft": value, "b": value + "-"})) == {"raft": value}
 
 
 def test_tags_that_do_not_fit_are_refused_with_serf_s_words() -> None:

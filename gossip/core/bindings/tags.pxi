@@ -1,0 +1,62 @@
+# tags.pxi: decodes the tags in a member's metadata (Serf §2). gossip/_serf/tags.py encodes them.
+
+cdef object re
+import re
+
+cdef extern from "Python.h":
+    str PyUnicode_DecodeUTF8(const char* data, Py_ssize_t size, const char* errors)
+
+# Matches the value of a tag that advertises a Raft engine: its port, its id and its group.
+cdef object match_engine = re.compile(r"\d{1,5} [0-9a-f]{16} ([0-9a-f]{16}|-)").fullmatch
+
+
+cdef inline str name_text(slice_t view):
+    """Bytes that are not UTF-8 become surrogate escapes."""
+    return PyUnicode_DecodeUTF8(<const char*>view.ptr, view.len, b"surrogateescape")
+
+
+cdef str read_tag_text(cursor_t* c):
+    """Reads a string, nil, or an array of numbers and booleans. None for any other value."""
+    cdef cursor_t start = c[0]
+    cdef slice_t view
+    cdef uint64_t count = 0, octet = 0
+    cdef uint8_t head = 0
+    cdef bint negative
+    if msgpack_raw_whole(c, &view):
+        return name_text(view)
+    c[0] = start
+    if not msgpack_list(c, &count):
+        return None
+    octets = bytearray()
+    for _ in range(count):
+        if not cursor_u8(c, &head):
+            return None
+        if head == 0xC2 or head == 0xC3:
+            octet = head - 0xC2
+        elif not msgpack_number(c, head, &octet, &negative) or octet > 0xFF:
+            return None
+        octets.append(octet)
+    return octets.decode("utf-8", "surrogateescape")
+
+
+cpdef bint is_internal_tag(tag, text) except -1:
+    return (tag == "gossip.ch" or (tag == "gs" and text == "1")
+            or (len(text) >= ENGINE_TAG_BYTES and match_engine(text) is not None))
+
+
+cpdef dict decode_tags(meta, bint internal=False):
+    cdef bytes data = meta if type(meta) is bytes else bytes(meta)
+    cdef cursor_t c = cursor_of(view_of(data))
+    cdef uint64_t count = 0
+    cdef dict tags = {}
+    if not tags_begin(&c, &count):
+        text = name_text(view_of(data))
+        return {"role": text} if is_internal_tag("role", text) == internal else tags
+    for _ in range(count):
+        if (tag := read_tag_text(&c)) is None or (text := read_tag_text(&c)) is None:
+            break
+        if is_internal_tag(tag, text) == internal:
+            tags[tag] = text
+        else:
+            tags.pop(tag, None)         # of two values for one tag, the last one counts
+    return tags

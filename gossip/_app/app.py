@@ -103,6 +103,7 @@ class App:
         handover: dict[Any, Any] | None = None,
         handover_type: object = None,
         expire_after: float | None = None,
+        failover: bool = False,
     ) -> _FunctionDecorator:
         """Decorator that lets all members call a function; see `Function`.
 
@@ -123,6 +124,9 @@ class App:
                 annotation of the global variable or the attribute that holds the dict.
             expire_after: deletes an entry of that dict when no `at_owner` call has used its key for
                 this many seconds. Of the functions that share a dict, the longest time applies.
+            failover: if the owner of a key answers late or has lost the store, another member runs
+                the calls by `at_owner` that were not sent yet. So two members may run calls for one
+                key at a time. With a `handover` dict, that needs a store.
 
         Raises:
             WrongTypeError: an annotation names a type that cannot be sent.
@@ -131,7 +135,7 @@ class App:
 
         def declare(code: Callable[..., Any]) -> Any:
             spec = FunctionSpec(
-                code, timeout, concurrency, raises, handover, handover_type, expire_after
+                code, timeout, concurrency, raises, handover, handover_type, expire_after, failover
             )
             return Function(self._features, self._features.declare(Calls, spec.name, spec))
 
@@ -146,6 +150,7 @@ class App:
         overlap: bool = False,
         group: GroupSource | None = None,
         timeout: float | None = None,
+        failover: bool = False,
     ) -> Callable[[Job], Job]:
         """Decorator for a periodic job: at each due time, or *slot*, one member runs it.
 
@@ -164,6 +169,8 @@ class App:
                 starts and closes. All jobs of an app that have a group must have the same.
             timeout: the seconds after which a run has failed. It cancels an async function. A
                 thread cannot be stopped, and holds back the next run until it ends.
+            failover: if the job's owner answers late or has lost the store, another member runs
+                its slots, so runs may overlap. It needs a store, and no `group`.
 
         Raises:
             ArgumentError: an argument cannot be used.
@@ -172,7 +179,7 @@ class App:
         schedule = Schedule(when, timezone)
 
         def declare(code: Job) -> Job:
-            spec = JobSpec(code, schedule, grace, overlap, group, timeout)
+            spec = JobSpec(code, schedule, grace, overlap, group, timeout, failover)
             self._features.declare(Jobs, spec.name, spec)
             return code
 

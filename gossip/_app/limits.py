@@ -184,6 +184,12 @@ VOUCHERS_MAX: Final = 1024
 ANSWERED_SECONDS: Final = 0.5
 """How long after its last answer a member is sent entries without a ping."""
 
+READY_ANSWERS: Final = 20
+"""How often in a row a late member must answer in time, before `failover` uses it again."""
+
+NO_FAILOVER_SECONDS: Final = 30.0
+"""How long a member passes over no late member, once it has found that most members are late."""
+
 REFUSED_SECONDS: Final = 0.05
 """The pause before a refused batch, ask or call is repeated."""
 

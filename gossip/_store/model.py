@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Sequence
 from typing import Literal, TypeAlias
 from weakref import WeakKeyDictionary
@@ -24,18 +25,24 @@ def model_at(location: str) -> Model:
     return _models.setdefault(asyncio.get_running_loop(), {}).setdefault(location, Model())
 
 
+def all_models() -> list[Model]:
+    return [*_models.get(asyncio.get_running_loop(), {}).values()]
+
+
 class Model:
     """The rows of one store, and its faults.
 
     Attributes:
         latency: the seconds that a batch takes. It is applied after half of them.
         rows_read: how many rows `get` and `scan` have returned.
+        host_of: for each node, another name by which `fail` and `heal` find it.
     """
 
     def __init__(self) -> None:
         self.latency = 0.002
         self.rows_read = 0
         self.spaces: dict[str, dict[bytes, Row]] = {}
+        self.host_of: dict[str, str] = {}
         self._faults: dict[str | None, Fault] = {}
         self._hanging: list[tuple[str, Sequence[Swap]]] = []
 
@@ -60,7 +67,8 @@ class Model:
             self.apply_late(name, swaps)
 
     def fault_of(self, node: str) -> Fault | None:
-        return self._faults.get(node) or self._faults.get(None)
+        faults = self._faults
+        return faults.get(node) or faults.get(self.host_of.get(node)) or faults.get(None)
 
     def apply_late(self, node: str, swaps: Sequence[Swap]) -> None:
         if self.fault_of(node) == "hang":
@@ -143,6 +151,7 @@ class ModelRunner:
     def __init__(self, model: Model, node: str, own_space: str) -> None:
         self.session = Session(lambda _: ModelEngine(model, node), own_space)
         self._model, self._node = model, node
+        model.host_of[node] = f"host {socket.gethostname()}"
         self._loop = asyncio.get_running_loop()
         self._unanswered: Done | None = None
 

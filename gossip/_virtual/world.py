@@ -12,6 +12,7 @@ from signal import SIGTERM
 from typing import Any, TypeVar
 
 import gossip.consensus.group
+from gossip._store.model import all_models
 from gossip._virtual import raft_model, stdlib_patches
 from gossip._virtual.deterministic_futures import Task
 from gossip._virtual.executor_threads import Aborted
@@ -48,6 +49,7 @@ class World:
         self._network = Network(seed)
         self._began = self._network.engine.now
         self._processes: list[Process] = []
+        self._store_repairs: list[Callable[[], None]] = []
         self._loop: Loop | None = None
         self._over = False
         self._error: BaseException | None = None
@@ -299,10 +301,16 @@ class World:
 
     def stall(self, host: Host, seconds: float) -> None:
         """Stops a program for this many seconds, as SIGSTOP does."""
-        process, loop, engine = _process_of(host), self._loop, self._network.engine
-        assert loop is not None
+        self.block_loop(host, seconds)
+        engine = self._network.engine
         for number in filter(engine.is_up, self._network.numbers_of(host)):
             engine.pause(number, round(seconds * SECOND))
+
+    def block_loop(self, host: Host, seconds: float) -> None:
+        """Blocks a program's event loop for this many seconds. Its nodes go on gossiping, as on
+        their packet threads, but without the limit of `app_stall_timeout`."""
+        process, loop = _process_of(host), self._loop
+        assert loop is not None
         process.stalled_until = thaws = max(process.stalled_until, loop.time() + seconds)
         loop.call_at(
             thaws,
@@ -346,9 +354,28 @@ class World:
         """
         self._network.block(sources, list(targets), rejects)
 
+    def block_store(self, host: Host, *, rejects: bool = False) -> None:
+        """Cuts a host off from the store. Other hosts still reach both.
+
+        Args:
+            host: the host; the fault outlasts a restart of its program.
+            rejects: True: its requests fail at once. False: they get no answer, and its writes may
+                be applied after `heal`.
+
+        Raises:
+            StateError: no node has opened a store yet.
+        """
+        if not (models := all_models()):
+            raise StateError("no node of this world has opened a store")
+        for model in models:
+            model.fail("down" if rejects else "hang", name := f"host {host.name}")
+            self._store_repairs.append(functools.partial(model.heal, name))
+
     def heal(self) -> None:
-        """Ends all partitions and blocks."""
+        """Ends all partitions and blocks, also those of the store."""
         self._network.heal()
+        while self._store_repairs:
+            self._store_repairs.pop()()
 
     def network(
         self, *, loss: float = 0, delay: tuple[float, float] | None = None, duplicates: float = 0

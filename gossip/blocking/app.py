@@ -87,6 +87,7 @@ class App:
         handover: dict[Any, Any] | None = None,
         handover_type: object = None,
         expire_after: float | None = None,
+        failover: bool = False,
     ) -> _FunctionDecorator:
         declare = self._twin.function(
             timeout=timeout,
@@ -95,6 +96,7 @@ class App:
             handover=handover,
             handover_type=handover_type,
             expire_after=expire_after,
+            failover=failover,
         )
 
         def declare_blocking(code: Callable[..., Any]) -> Any:
@@ -111,10 +113,17 @@ class App:
         overlap: bool = False,
         group: GroupSource | None = None,
         timeout: float | None = None,
+        failover: bool = False,
     ) -> Callable[[Job], Job]:
         twin: Any = getattr(group, "_async", group)
         return self._twin.every(
-            when, timezone=timezone, grace=grace, overlap=overlap, group=twin, timeout=timeout
+            when,
+            timezone=timezone,
+            grace=grace,
+            overlap=overlap,
+            group=twin,
+            timeout=timeout,
+            failover=failover,
         )
 
     def limit(

@@ -23,6 +23,7 @@ class Group(ABC):
     Attributes:
         name: that of the first function, which stands for all in the `Ownership`.
         running: how many calls run for each key.
+        stand_ins: how many calls with `failover` may run for each key, without owning it.
         sent: how many entries it has sent to other members.
         expire_after: the longest that one of the functions declares.
     """
@@ -35,6 +36,7 @@ class Group(ABC):
         codec = max((spec.entry_type for spec in specs), key=lambda each: each.rank).codec
         self.entries = Entries(app, self.name, values, codec)
         self.running: dict[bytes, int] = {}
+        self.stand_ins: dict[bytes, int] = {}
         self.sent = 0
         self.expire_after = max(filter(None, (spec.expire_after for spec in specs)), default=None)
 
@@ -74,6 +76,9 @@ class Group(ABC):
     @abstractmethod
     def may_stand_in(self, name: str, key: bytes) -> bool:
         """Whether this member is the `stand_in`, and can run a call without owning its key."""
+
+    def allows_stand_ins(self) -> bool:
+        return not self.has_dict
 
     def begin_call(self, key: bytes) -> None:
         self.running[key] = self.running.get(key, 0) + 1

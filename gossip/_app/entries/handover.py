@@ -16,6 +16,7 @@ from gossip._app.entries.pauses import Pauses
 from gossip._app.entries.usage import used_by
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
+from gossip._app.ownership.failover import option_name
 from gossip._app.ownership.feature import Ownership
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ class Handover:
         for spec in declared:
             shared = spec if spec.handover is None else spec.handover
             sharing.setdefault(id(shared), []).append(spec)
+        options = [[option_name(s.name)] for each in sharing.values() for s in each if s.failover]
         self._app = app
         self.groups: dict[str, Group] = {}
         self._all: list[Group] = []
@@ -46,11 +48,13 @@ class Handover:
         self.ownership = Ownership(
             app,
             "function",
-            [roles.announced(app, specs) for specs in sharing.values()],
+            [roles.announced(app, specs) for specs in sharing.values()] + options,
             self._release,
             release_key=lambda name, key: self.groups[name].release_key(key),
             on_change=self._on_change,
-            has_state=lambda name, expected: expected and self.groups[name].needs_successor(),
+            has_state=lambda name, expected: (
+                expected and name in self.groups and self.groups[name].needs_successor()
+            ),
         )
         self._versions, self.versions_since = self.ownership.view.versions, app.loop.time()
         self._mover = Mover(app, self.ownership, self.parts)
@@ -72,6 +76,8 @@ class Handover:
         """Adds one function. It has no dict, unless this member only calls."""
         self._add_in_memory([spec])
         self.ownership.add(spec.name)
+        if spec.failover:
+            self.ownership.add(option_name(spec.name))
 
     def _add_in_memory(self, specs: list[FunctionSpec]) -> None:
         self._add(MemoryGroup(self._app, specs, self.ownership, self._mover, self._pauses))

@@ -29,6 +29,7 @@ class Served:
     Attributes:
         waiting: how many calls wait here, for whatever reason.
         refused: how many calls did not run for lack of room or time.
+        failovers: how often this member has sent a call to another member than the key's owner.
     """
 
     def __init__(self, spec: FunctionSpec, handover: Handover) -> None:
@@ -37,7 +38,7 @@ class Served:
         self.queue = CallQueue(spec.concurrency, spec.timeout)
         self.run_seconds = Histogram()
         self.running = self.exceptions = self.waiting = self.waiting_bytes = self.refused = 0
-        self.overloaded_at = -inf
+        self.overloaded_at, self.failovers = -inf, 0
 
     @cached_property
     def undeclared_dicts(self) -> list[StoredGroup]:
@@ -45,6 +46,8 @@ class Served:
         return self._handover.undeclared_dicts(self.spec)
 
     def may_run(self, key: bytes) -> bool:
+        if self.spec.failover and key in self.group.stand_ins:
+            return True
         return self.group.may_run(key) or self.group.may_stand_in(self.spec.name, key)
 
 

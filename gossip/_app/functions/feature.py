@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from gossip._app import limits
@@ -19,6 +19,7 @@ from gossip._app.execution import tracing
 from gossip._app.feature import Feature
 from gossip._app.functions import responses
 from gossip._app.functions.callee import Callee
+from gossip._app.functions.detours import Detours, Send
 from gossip._app.functions.executor import CHAIN, Executor, held_by_callers
 from gossip._app.functions.responses import MOVED, NOT_NOW, REFUSED
 from gossip._app.functions.spec import FunctionSpec
@@ -52,6 +53,7 @@ class Calls(Feature[FunctionSpec]):
         self.parts += self._executor.handover.parts, self._ownership
         self._call = app.message("function.call", self._executor.on_call)
         self._call_without_clock = app.message("call", self._executor.on_call_without_clock)
+        self._detours = Detours(app, self._executor, self._send)
         self._callees = {app.local.name: Callee(monotonic())}
         self._seconds = {name: Histogram() for name in declared}
         self._errors: Counter[str] = Counter()
@@ -98,6 +100,8 @@ class Calls(Feature[FunctionSpec]):
                 "waiting": served.waiting,
                 "refused_total": served.refused,
             }
+            if served.spec.failover:
+                metrics["failovers_total"] = served.failovers
             if served.spec.handover is not None and name == served.group.name:
                 metrics["entries"] = len(served.group.entries.values)
                 metrics["entries_unread"] = len(served.group.entries.unread)
@@ -168,10 +172,13 @@ class Calls(Feature[FunctionSpec]):
         try:
             while left > 0:
                 changed, target = app.changed, member or holder
+                send: Send = self._send
                 if target is None and key is not None:
                     target = self._ownership.view.servers(name).owner(key)
                     if pause > limits.RETRY_FIRST_SECONDS:  # a first attempt saves this check
                         target = self._executor.served[name].group.stand_in(name, key) or target
+                    if spec.failover and target is not None:
+                        target, send = await self._detours.route(name, key, target, deadline)
                 peer = app.local if target == app.local.name else self.peers.get(target or "")
                 busy = False
                 if peer is None:
@@ -184,7 +191,7 @@ class Calls(Feature[FunctionSpec]):
                     continue
                 else:
                     nested = holder is not None
-                    response = await self._send(spec, peer, data, key, chain, nested, deadline)
+                    response = await send(spec, peer, data, key, chain, nested, deadline)
                     if not response.startswith((MOVED, NOT_NOW)):
                         return responses.result_of(spec, peer, response, as_declared)
                     reason, busy = responses.refusal(peer, response), response.startswith(NOT_NOW)
@@ -213,9 +220,10 @@ class Calls(Feature[FunctionSpec]):
         chain: bytes,
         nested: bool,
         deadline: float,
+        encode: Callable[[Sequence[object]], bytes] | None = None,
     ) -> bytes:
         """Makes one attempt, and returns the response. A `nested` call does not wait for other
-        calls, which may be waiting for it."""
+        calls, which may be waiting for it. `encode` makes another message of the call."""
         callee, size = self._callees[peer.name], len(data)
         window = callee.window(spec)
         if not nested and not window.enter_now(size):
@@ -237,7 +245,7 @@ class Calls(Feature[FunctionSpec]):
                 trace = tracing.without_state(trace)
                 return await self._call_without_clock.request(peer, left, *call, trace)
             start_by = callee.clock_at(sent) + left * limits.WAIT_FRACTION
-            request = self._call.encode((*call, trace, start_by, window.overloaded))
+            request = (encode or self._call.encode)((*call, trace, start_by, window.overloaded))
             response = self._call.decode_result(peer, await peer.request(request, left))
             if response.startswith(NOT_NOW):
                 callee.correct(responses.clock_of(response), sent)

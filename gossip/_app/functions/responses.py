@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import struct
-from typing import Any, Final
+from types import SimpleNamespace
+from typing import Any, Final, cast
 
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
@@ -28,9 +29,12 @@ UNCONFIRMED: Final = b"s"  # followed by the reason; the store has not confirmed
 # Members of 0.4.0 never get the next two.
 DECLARED: Final = b"x"  # like RAISED, and then the state of an exception that `raises` names
 NOT_NOW: Final = b"n"  # like REFUSED, but the caller may retry; this member's clock comes first
+PASSED_ON: Final = b"p"  # followed by a member's name and its response; see detours.py
+LOST: Final = b"l"  # within PASSED_ON: the session with that member has ended during the call
 
 _EXCEPTION = Codec(tuple[str, str], "an exception")
 _DECLARED = Codec(tuple[str, str, bytes], "an exception")
+_PASSED_ON = Codec(tuple[str, bytes], "the response of another member")
 _CLOCK = struct.Struct(">cd")
 
 
@@ -50,6 +54,9 @@ def result_of(spec: FunctionSpec, peer: Peer, response: bytes, as_declared: bool
     try:
         if outcome == RETURNED:
             return spec.signature.result.decode(response, 1)
+        if outcome == PASSED_ON:
+            member, response = _PASSED_ON.decode(response, 1)
+            return result_of(spec, cast(Peer, SimpleNamespace(name=member)), response, as_declared)
         if outcome == RAISED:
             raise RemoteError(peer.name, *_EXCEPTION.decode(response, 1))
         if outcome == DECLARED:
@@ -67,7 +74,8 @@ def result_of(spec: FunctionSpec, peer: Peer, response: bytes, as_declared: bool
         raise RequestError(f"{spec.name} ran, but {refusal(peer, response)}")
     if outcome == REFUSED:
         raise UnavailableError(f"{spec.name} did not run: {refusal(peer, response)}")
-    raise unknown_outcome(spec, peer, TimeoutExpired())
+    cause = RequestError("the session has ended") if outcome == LOST else TimeoutExpired()
+    raise unknown_outcome(spec, peer, cause)
 
 
 def reason_of(response: bytes) -> bytes:

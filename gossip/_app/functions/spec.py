@@ -26,6 +26,7 @@ class FunctionSpec:
         handover: dict[Any, Any] | None,
         handover_type: object,
         expire_after: float | None = None,
+        failover: bool = False,
     ) -> None:
         if not callable(code) or not hasattr(code, "__name__"):
             raise WrongTypeError(f"app.function() decorates a function, not {code!r}")
@@ -39,7 +40,7 @@ class FunctionSpec:
             raise WrongTypeError(f"handover must be a dict, not {type(handover).__name__}")
         if expire_after is not None:
             _check_expiry(expire_after, handover)
-        self.expire_after = expire_after
+        self.expire_after, self.failover = expire_after, failover
         self.code, self.name = code, code.__name__
         self.is_async = inspect.iscoroutinefunction(code)
         self.timeout, self.concurrency, self.handover = float(timeout), concurrency, handover

@@ -27,7 +27,9 @@ from gossip._app.feature import Feature
 from gossip._app.jobs.runner import JobRunner
 from gossip._app.jobs.schedule import now
 from gossip._app.jobs.slots import Ranges, Slots, check_slot
+from gossip._app.jobs.stand_in import StandIn
 from gossip._app.messages import Peer
+from gossip._app.ownership.failover import Failover, option_name
 from gossip._app.ownership.feature import Ownership
 from gossip._app.ownership.view import key_bytes
 
@@ -63,6 +65,7 @@ class OwnedJobs(Feature[JobRunner]):
             has_state=self._is_due_soon,
             replicated=lambda: self._has_claims_outside_the_store,
         )
+        self._failover = Failover(app, "job", self.ownership)
         self._claims: dict[str, Claim] = {}
         self._votes_of: dict[str, dict[str, Vote]] = {}  # by peer
         self._slots = app.message("job.slots", self._on_slots)
@@ -78,12 +81,21 @@ class OwnedJobs(Feature[JobRunner]):
             self._stored = stored.StoredJobs(app, app.store)
         self._stopped = 0
         self._loops: list[asyncio.Task[None]] = []
+        for job in declared.values():
+            self._announce_failover(job)
 
     def declare(self, name: str, declaration: JobRunner) -> None:
         self.declared = {**self.declared, name: declaration}
         self.ownership.add(name)
+        self._announce_failover(declaration)
         if self._loops:  # it has started
             self._loops.append(self.app.spawn(self._serve(declaration)))
+
+    def _announce_failover(self, job: JobRunner) -> None:
+        if job.spec.failover and self._stored is None:
+            job.warn("has no failover, because that needs a store")
+        elif job.spec.failover:
+            self.ownership.add(option_name(job.name))
 
     async def start(self) -> None:
         self._loops = [self.app.spawn(self._serve(job)) for job in self.declared.values()]
@@ -113,9 +125,12 @@ class OwnedJobs(Feature[JobRunner]):
 
     async def _serve(self, job: JobRunner) -> None:
         name, key, stored = job.name, key_bytes(job.name), self._stored
+        stand_in = StandIn(self.app, job, self._failover)
+        if stored is not None and job.spec.failover:
+            self.app.spawn(stand_in.watch())
 
         def owns() -> bool:
-            return self.ownership.owns(name, key)
+            return self.ownership.owns(name, key) or stand_in.may_claim()
 
         def interrupted() -> bool:
             return not owns() or (stored is not None and stored.is_behind(job))

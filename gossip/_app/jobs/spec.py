@@ -41,6 +41,7 @@ class JobSpec:
         overlap: bool,
         group: GroupSource | None,
         timeout: float | None,
+        failover: bool = False,
     ) -> None:
         if not callable(code) or not hasattr(code, "__name__"):
             raise WrongTypeError(f"app.every() decorates a function, not {code!r}")
@@ -56,7 +57,9 @@ class JobSpec:
             raise WrongTypeError(
                 f"group must be a Group, or a function that makes one from a node, not {group!r}"
             )
-        self.code, self.name = code, code.__name__
+        if failover and group is not None:
+            raise ArgumentError("a job with a group has no failover: the group decides who runs it")
+        self.code, self.name, self.failover = code, code.__name__, failover
         self.is_async = inspect.iscoroutinefunction(code)
         self.takes_slot = not _accepts(code)
         if self.takes_slot and not _accepts(code, "slot"):

@@ -20,7 +20,7 @@ from gossip.evidence import Problem
 ByWorker: TypeAlias = Mapping[str, Fields]
 """What each worker reports of one declaration."""
 
-_APP_CODES = "job", "job-error", "limit", "no-store", "overload", "owner"
+_APP_CODES = "failover", "job", "job-error", "limit", "no-store", "overload", "owner"
 """The problems whose `where` begins with the name of an app and a slash."""
 
 _NODE_CODES = "blocked", "store", "tcp", "udp", "seeds", "user"

@@ -47,6 +47,7 @@ class StoredGroup(Group):
         self._release, self._view = Release(stored, messages), ownership.view
         self._outside = OutsideChanges(stored, self._release)
         self._other_store: str | None = None
+        self._has_failover = any(spec.failover for spec in specs)
         self._defaults = sorted(self.cache.defaults)  # until they are settled
         self._deletions, self._settling, self._period_ends = deletions, asyncio.Lock(), 0.0
         app.spawn(self._keep_loaded())
@@ -65,7 +66,7 @@ class StoredGroup(Group):
         storeless = (name for name, id in self._stored.stores.items() if not id)
         self.cache.has_met_storeless |= any(view.roles[n].phase != "starting" for n in storeless)
         self.cache.period += 1
-        self.cache.is_shared = roles.have_other_functions(view, self.names)
+        self.cache.is_shared = self._has_failover or roles.have_other_functions(view, self.names)
         self._release.on_view()
         self.loader.on_view(self._stored.stores)
 
@@ -73,7 +74,10 @@ class StoredGroup(Group):
         await self._release.all_keys()
 
     async def release_key(self, key: bytes, *, has_run: bool = False) -> None:
-        await self._release.one_key(key, has_run=has_run)
+        if has_run and self._has_failover and self.allows_stand_ins():
+            self.app.spawn(self._release.give_up([key]))  # a late owner must not keep the key held
+        else:
+            await self._release.one_key(key, has_run=has_run)
 
     async def receive(
         self, sender: str, pairs: list[bytes], idle: tuple[float, ...], provisional: tuple[int, ...]
@@ -123,6 +127,9 @@ class StoredGroup(Group):
         """The compare-and-set keeps such a call safe."""
         return self._stored.stays_in_store(key) and self.stand_in(name, key) == self.app.local.name
 
+    def allows_stand_ins(self) -> bool:
+        return all(self._stored.stores.values())
+
     async def run(
         self,
         key: bytes | None,
@@ -165,6 +172,8 @@ class StoredGroup(Group):
                 if at_once:
                     # One member that hangs must not stop these calls; a scan replaces its release.
                     await self.app.until(lambda: not ownership.waits, min(1.0, left / 2))
+                    if self._has_failover:  # a stand-in may not have named its keys yet
+                        self.loader.add_doubt()
                 await self.loader.load(at_once=at_once)
                 if self._defaults and self.cache.store.error is None:
                     with suppress(StoreError):  # until then, each member has all defaults

@@ -1,0 +1,117 @@
+"""Both sides of the calls by `at_owner` of functions with `failover=True`.
+
+If the owner is not ready, the caller sends the call to the next other member that is. That member
+passes it on to the first member that is ready for itself. Beside a cut link this is the owner, so
+all callers still reach the same member. Any other member runs the call as a *stand-in*.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, TypeAlias
+
+from gossip._app import limits
+from gossip._app.context import AppContext
+from gossip._app.execution import tracing
+from gossip._app.functions import responses
+from gossip._app.functions.executor import Executor
+from gossip._app.functions.responses import EXPIRED, LOST, MOVED, NOT_NOW, REFUSED, RETURNED
+from gossip._app.functions.spec import FunctionSpec
+from gossip._app.messages import Peer
+from gossip._app.ownership.failover import Failover
+from gossip._app.values.codec import pack
+from gossip._io.clock import monotonic
+from gossip.errors import RequestError, TimeoutExpired, UnavailableError
+
+Send: TypeAlias = Callable[..., Awaitable[bytes]]  # `Calls._send`
+_Call: TypeAlias = tuple[str, bytes, bool, float, bytes, str, float, bool]  # as in `function.call`
+_AS_OWNER, _PASS_ON, _STAND_IN = range(3)
+
+
+class Detours:
+    def __init__(self, app: AppContext, executor: Executor, send: Send) -> None:
+        self._app, self._executor, self._send_call = app, executor, send
+        self._failover = Failover(app, "function", executor.handover.ownership)
+        self._call = app.message("function.failover", self._on_call)
+
+    async def route(self, name: str, key: bytes, owner: str, deadline: float) -> tuple[str, Send]:
+        """Returns the member for the next attempt, and what takes the place of `send` for it."""
+        failover, own, target = self._failover, self._app.local.name, owner
+        if not failover.has_option(owner, name):
+            return owner, self._send_call
+        if not failover.was_just_ready(owner):
+            others = sorted(failover.ranking(name, key)[1:], key=own.__eq__)
+            try:
+                async with asyncio.timeout(deadline - monotonic()):
+                    target = await failover.first_ready([owner, *others]) or owner
+            except TimeoutError:
+                raise UnavailableError(f"{name} did not run: {owner} does not answer") from None
+            self._executor.served[name].failovers += target != owner
+        step = _AS_OWNER if target == owner else _STAND_IN if target == own else _PASS_ON
+        return target, partial(self._send, step, key)
+
+    async def _send(self, step: int, key: bytes, spec: FunctionSpec, to: Peer, *args: Any) -> bytes:
+        response = await self._send_call(
+            spec, to, *args, lambda call: self._call.encode((step, key, call))
+        )
+        if response.startswith(RETURNED):
+            self._failover.ready_at[to] = self._app.loop.time()
+        elif response.startswith(REFUSED):  # perhaps because it has just lost the store
+            self._failover.ready_at.pop(to, None)
+            if not await self._failover.is_ready(to.name):
+                return MOVED + response[1:]
+        return response
+
+    async def _on_call(self, peer: Peer, step: int, key: bytes, call: _Call) -> bytes:
+        executor, ownership, now = self._executor, self._executor.handover.ownership, monotonic()
+        name, _, _, timeout, _, _, start_by, _ = call
+        is_timely = now < start_by < now + timeout * (1 + limits.WAIT_FRACTION) / 2
+        if not (is_timely and ownership.phase == "active" and name in executor.served):
+            return await executor.on_call(peer, *call)  # which says why not
+        group, stands_in = executor.served[name].group, False
+        executor.calls += 1  # a stop waits for this call
+        try:
+            if step == _PASS_ON and (ranking := self._failover.ranking(name, key)):
+                first = group.allows_stand_ins() and await self._failover.first_ready(ranking)
+                if (target := first or ranking[0]) != self._app.local.name:
+                    step = _AS_OWNER if target == ranking[0] else _STAND_IN
+                    return await self._pass_on(target, step, key, call)
+            if stands_in := await self._stands_in(step, name, key, start_by):
+                group.stand_ins[key] = group.stand_ins.get(key, 0) + 1
+            left = max(now + timeout - monotonic(), 1e-6)
+            return await executor.on_call(peer, *call[:3], left, *call[4:])
+        finally:
+            if stands_in and (others := group.stand_ins.pop(key) - 1):
+                group.stand_ins[key] = others
+            executor.calls -= 1
+            if ownership.phase != "active":
+                self._app.notify()
+
+    async def _pass_on(self, target: str, step: int, key: bytes, call: _Call) -> bytes:
+        name, data, _, _, chain, trace, start_by, _ = call
+        if (peer := self._failover.peer(target)) is None or peer.congested:
+            return MOVED + f"does not reach {target} either".encode(errors="replace")
+        tracing.restore(trace)
+        spec, now = self._executor.served[name].spec, monotonic()
+        deadline = now + (start_by - now) / limits.WAIT_FRACTION
+        try:  # it skips the queue like a nested call, because it has waited in that of its caller
+            response = await self._send(step, key, spec, peer, data, key, chain, True, deadline)
+        except (RequestError, TimeoutExpired) as error:
+            response = LOST if isinstance(error, RequestError) else EXPIRED
+        if response.startswith((MOVED, NOT_NOW)):
+            return MOVED + f"passed it on, but {responses.refusal(peer, response)}".encode()
+        return responses.PASSED_ON + pack([target, response])
+
+    async def _stands_in(self, step: int, name: str, key: bytes, start_by: float) -> bool:
+        """An owner also stands in, for a former owner that does not release the key."""
+        failover, group = self._failover, self._executor.served[name].group
+        while not group.may_run(key) and group.allows_stand_ins() and monotonic() < start_by:
+            if not group.is_mine(key):
+                return step != _AS_OWNER and failover.has_option(group.owner(key), name)
+            if await failover.waits_in_vain(name, key):
+                return True
+            seconds = min(failover.patience / 2, start_by - monotonic())
+            await self._app.until(lambda: group.may_run(key) or not group.is_mine(key), seconds)
+        return False

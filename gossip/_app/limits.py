@@ -184,6 +184,11 @@ VOUCHERS_MAX: Final = 1024
 ANSWERED_SECONDS: Final = 0.5
 """How long after its last answer a member is sent entries without a ping."""
 
+BUSY_DROP_SECONDS: Final = 3.0
+BUSY_SECONDS: Final = 60.0
+"""A member that has answered after `DROP_SECONDS`, but within 3 s, gets 3 s for the next minute.
+Otherwise it would be dropped again while it returns, for as long as it is busy."""
+
 READY_ANSWERS: Final = 20
 """How often in a row a late member must answer in time, before `failover` uses it again."""
 

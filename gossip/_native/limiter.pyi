@@ -27,9 +27,11 @@ class Limiter:
         rivals: Sequence[int],
         pending: Sequence[int] = (),
         vouchers: Sequence[int] = (),
+        gone: int = 0,
+        gone_at: int = 0,
     ) -> None:
         """Each member is: ID, seed, epoch, synced epoch, whether it is active, IP and port. The
-        other arguments are seeds; see `limiter_t`. Without rivals this member decides nothing."""
+        other sequences have seeds; see `limiter_t`. Without rivals this member decides nothing."""
 
     def take_locally(
         self, key: int, limit: int, cost: int, now: int

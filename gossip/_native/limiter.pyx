@@ -221,7 +221,8 @@ cdef class Limiter:
     cdef void _release(self) noexcept:
         pthread_mutex_unlock(&self.state.lock)
 
-    def set_view(self, list members, rivals, pending=(), vouchers=()):
+    def set_view(self, list members, rivals, pending=(), vouchers=(), uint32_t gone=0,
+                 int64_t gone_at=0):
         cdef uint32_t i, member_count = len(members)
         cdef member_t* rows = <member_t*>calloc(member_count + 1, sizeof(member_t))
         cdef seeds_t[3] seeds
@@ -242,7 +243,7 @@ cdef class Limiter:
             read_seeds(vouchers, &seeds[2])
             l = self._acquire()
             l.members, rows = rows, l.members
-            l.member_count = member_count
+            l.member_count, l.gone, l.gone_at = member_count, gone, gone_at
             l.rivals, seeds[0] = seeds[0], l.rivals
             l.pending, seeds[1] = seeds[1], l.pending
             l.vouchers, seeds[2] = seeds[2], l.vouchers
@@ -380,7 +381,8 @@ cdef class Limiter:
         cdef table_t empty
         cdef bint allocated = table_init(&empty, l.table.secret)
         for at in range(1, l.table.top + 1):
-            owned += table_is_first(&l.table, at, now) and may_decide(l, l.table.rows[at].key)
+            if table_is_first(&l.table, at, now):
+                owned += may_decide(l, l.table.rows[at].key, 0, now)
         if allocated:
             l.table, empty = empty, l.table
             memset(l.cache, 0, sizeof(cached_t) << CACHE_BITS)

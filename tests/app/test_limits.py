@@ -369,3 +369,53 @@ async def test_using_up_a_key_ends_as_soon_as_nothing_is_left(world, monkeypatch
         costs.clear()
         assert await on(worker, running.takes._use_up(rate, hash_key(0, "ada"), used)) == 10
         assert costs == expected
+
+
+def declare_short(app, worker):
+    worker.short = app.limit("searches", 5, per=4, timeout=0.5)
+    worker.long = app.limit("logins", 5, per=60, timeout=0.5)
+
+
+async def unanswered(worker, limit):
+    takes = await asyncio.gather(*(on(worker, limit.take(key)) for key in range(30)))
+    return sum(not each.sure for each in takes)
+
+
+@pytest.mark.slow
+@gossip.sim.test(seeds=1)
+async def test_beside_a_cut_link_the_keys_of_a_crashed_worker_wait_for_one_period(world):
+    pool = Pool(world, declare_short)
+    one, other, caller, crashed = await pool.add(4)
+    await asyncio.sleep(1)
+    world.block([one.host], [other.host])
+    world.block([other.host], [one.host])
+    pool.kill(crashed)
+    await world.until(lambda: caller.node.member(crashed.name).status == "failed")
+    await asyncio.sleep(2)
+    assert await unanswered(caller, caller.short)  # the only copy may be behind the cut link
+    await asyncio.sleep(3)
+    assert not await unanswered(caller, caller.short)
+    assert await unanswered(caller, caller.long)
+
+
+@pytest.mark.slow
+@gossip.sim.test(seeds=1)
+async def test_a_busy_worker_is_not_dropped_again_and_again(world):
+    pool = Pool(world, declare_short)
+    caller, _, _, leaver, busy = await pool.add(5)
+    members = caller.app._features.running(RateLimits)._owners.members
+    await asyncio.sleep(1)
+
+    async def be_busy():
+        while True:
+            world.block_loop(busy.host, 0.5)
+            await asyncio.sleep(0)  # so each turn of its loop takes that long
+
+    task, epochs = on(busy, be_busy()), []
+    await unanswered(caller, caller.long)
+    await pool.stop(leaver)
+    for key in range(40):
+        await asyncio.gather(on(caller, caller.long.take(key)), asyncio.sleep(0.25))
+        epochs.append(members.known[busy.name].epoch)
+    task.cancel()
+    assert {*epochs[20:]} == {epochs[-1]} != {0}

@@ -21,6 +21,7 @@ from gossip._app.messages import Peer
 from gossip._app.ownership.status import Status
 from gossip._app.ownership.view import Groups, Phase, Role
 from gossip._app.values.codec import Codec, pack, unpack
+from gossip._io.clock import monotonic_ns
 from gossip.errors import WrongTypeError
 
 
@@ -120,6 +121,7 @@ class Member:
         held: the (name, key) pairs of `Status.held`, from its latest status in any session.
         suspects: likewise, `Status.suspects`.
         list_digest: likewise, the digest of its list of members.
+        forgotten_at: when it was removed from `Members.known`, in monotonic nanoseconds.
         gets_held: whether it may rely on `Status.held` of the local member.
     """
 
@@ -139,6 +141,7 @@ class Member:
     held: set[tuple[str, bytes]] = field(default_factory=set)
     suspects: dict[str, bool] = field(default_factory=dict)
     list_digest: int = 0
+    forgotten_at: int = 0
     gets_held: bool = False
     session: Session = field(default_factory=Session)
     given: Given = field(default_factory=Given)
@@ -294,7 +297,7 @@ class Members:
         return member.confirmed or app.loop.time() > member.heard + limits.GOSSIP_SECONDS
 
     def _forget(self, member: Member, *, closed: bool) -> None:
-        del self.known[member.name]
+        self.known.pop(member.name).forgotten_at = monotonic_ns()
         self._rows.discard(member.row)
         self._gone[member.role.id] = closed
         if not closed and not self._app.is_alive(member.name):

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection
+from weakref import WeakKeyDictionary
 
+from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.messages import Peer
 from gossip._app.ownership.members import Members
@@ -28,6 +30,7 @@ class Prober:
     ) -> None:
         self._app, self._members, self._timeout, self._on_change = app, members, timeout, on_change
         self._timed_out: dict[Peer, bool] = {}  # for each pinged peer: whether a ping timed out
+        self._busy_until: WeakKeyDictionary[Peer, float] = WeakKeyDictionary()
         self._probed: set[str] = set()
         self._request = app.message(kind, self._on_request)
 
@@ -77,10 +80,14 @@ class Prober:
                 self.probe(name)
 
     async def _ping_until_answered(self, peer: Peer) -> None:
-        health = self._app.health
-        if not await health.answered(peer, self._timeout) and self._peer(peer.name) is peer:
+        health, now = self._app.health, self._app.loop.time
+        began, is_busy = now(), now() < self._busy_until.get(peer, 0.0)
+        timeout = limits.BUSY_DROP_SECONDS if is_busy else self._timeout
+        if not await health.answered(peer, timeout) and self._peer(peer.name) is peer:
             self._timed_out[peer] = True
             self._on_change()
             await health.answered(peer)
+        if self._timeout < now() - began < limits.BUSY_DROP_SECONDS:
+            self._busy_until[peer] = now() + limits.BUSY_SECONDS
         if self._timed_out.pop(peer):
             self._on_change()

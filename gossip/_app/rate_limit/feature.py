@@ -137,7 +137,9 @@ class RateLimits(Feature[_RateOf]):
             + self._addresses[name]
             for name, role in sorted(roles.items(), key=lambda each: each[1].phase == "draining")
         ]
-        rivals = owners.view.servers(_ALL).names + [m.name for m in waits.above if m.role.groups]
+        above = [m for m in waits.above if m.role.groups]
+        gone = [m for m in above if m.forgotten_at]
+        rivals = owners.view.servers(_ALL).names + [m.name for m in above if m not in gone]
         pending = [member.name for member in waits.pending + owners.provisional()]
         vouchers = [waits.vouches.all[term].name for term in waits.vouches.settled]
         decides = owners.phase == "active" and not waits.strangers
@@ -147,9 +149,11 @@ class RateLimits(Feature[_RateOf]):
             decides &= not self._persistence.restoring
         self.limiter.set_view(
             members,
-            [*map(seed_of, rivals)] if decides else [],
+            [*map(seed_of, rivals + [m.name for m in gone])] if decides else [],
             [*map(seed_of, pending)],
             [*map(seed_of, vouchers)],
+            len(gone),
+            max((m.forgotten_at for m in gone), default=0),
         )
 
     def _epochs(self, name: str) -> tuple[int, int]:

@@ -88,6 +88,8 @@ cdef struct limiter_t:
     seeds_t rivals              # this member decides a key only if none of these ranks higher,
     seeds_t pending             # and if these, which have not released yet,
     seeds_t vouchers            # all rank below one of these
+    uint32_t gone               # the number of rivals, at the end of their list, that have ended
+    int64_t gone_at             # when the last of them ended
     take_t* takes               # a linked list of the takes that wait for a response
     uint64_t serial             # for the IDs of takes and series; begins at a random number
     # The IDs of recent takes that were charged to an overflow counter. Such a take has no row, so
@@ -151,12 +153,16 @@ cdef uint64_t highest_weight(uint64_t key, const seeds_t* seeds) noexcept nogil:
     return most
 
 
-cdef bint may_decide(limiter_t* l, uint64_t key) noexcept nogil:
-    """The rule of _app/ownership/waits.py, for the packet thread."""
+cdef bint may_decide(limiter_t* l, uint64_t key, uint64_t lifetime, int64_t now) noexcept nogil:
+    """The rule of _app/ownership/waits.py, for the packet thread. A member that has ended counts
+    only until its rows of this lifetime have expired, because a cut link can block the sync."""
+    cdef seeds_t rivals = l.rivals
     cdef member_t* own = find_member(l, l.id)
     if own == NULL or l.rivals.count == 0:
         return False
-    if highest_weight(key, &l.rivals) > weight_of(key, own.seed):
+    if now - l.gone_at > <int64_t>(lifetime + lifetime // STEPS):
+        rivals.count -= min(l.gone, rivals.count)
+    if highest_weight(key, &rivals) > weight_of(key, own.seed):
         return False
     return (l.pending.count == 0
             or highest_weight(key, &l.pending) < highest_weight(key, &l.vouchers))
@@ -301,7 +307,7 @@ cdef member_t* attempt(limiter_t* l, take_t* take, int64_t now, message_t* m) no
     if to.id != l.id:
         return to
     to = copy_holder(l, state.key, to)
-    if not may_decide(l, state.key) or (to == NULL and l.member_count > 1):
+    if not may_decide(l, m.key, m.lifetime, now) or (to == NULL and l.member_count > 1):
         return NULL
     decide(l, m, now)
     if to == NULL or m.count == 0:
@@ -319,7 +325,7 @@ cdef bint handle_request(limiter_t* l, message_t* m, int64_t now) noexcept nogil
     cdef member_t* sender = find_member(l, m.sender)
     if sender == NULL or m.epoch == 0:
         return False
-    if m.kind == TAKE and m.epoch == sender.synced_epoch and may_decide(l, m.key):
+    if m.kind == TAKE and m.epoch == sender.synced_epoch and may_decide(l, m.key, m.lifetime, now):
         decide(l, m, now)
     elif m.kind == COPY and m.epoch == sender.epoch:
         store(l, m, now)

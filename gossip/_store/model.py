@@ -25,8 +25,8 @@ def model_at(location: str) -> Model:
     return _models.setdefault(asyncio.get_running_loop(), {}).setdefault(location, Model())
 
 
-def all_models() -> list[Model]:
-    return [*_models.get(asyncio.get_running_loop(), {}).values()]
+def all_models(loop: asyncio.AbstractEventLoop | None) -> list[Model]:
+    return [*_models.get(loop, {}).values()] if loop else []
 
 
 class Model:
@@ -67,8 +67,7 @@ class Model:
             self.apply_late(name, swaps)
 
     def fault_of(self, node: str) -> Fault | None:
-        faults = self._faults
-        return faults.get(node) or faults.get(self.host_of.get(node)) or faults.get(None)
+        return next(filter(None, map(self._faults.get, (node, self.host_of.get(node), None))), None)
 
     def apply_late(self, node: str, swaps: Sequence[Swap]) -> None:
         if self.fault_of(node) == "hang":

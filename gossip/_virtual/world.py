@@ -49,7 +49,6 @@ class World:
         self._network = Network(seed)
         self._began = self._network.engine.now
         self._processes: list[Process] = []
-        self._store_repairs: list[Callable[[], None]] = []
         self._loop: Loop | None = None
         self._over = False
         self._error: BaseException | None = None
@@ -355,27 +354,23 @@ class World:
         self._network.block(sources, list(targets), rejects)
 
     def block_store(self, host: Host, *, rejects: bool = False) -> None:
-        """Cuts a host off from the store. Other hosts still reach both.
-
-        Args:
-            host: the host; the fault outlasts a restart of its program.
-            rejects: True: its requests fail at once. False: they get no answer, and its writes may
-                be applied after `heal`.
+        """Cuts a host off from the store, until `heal`. With `rejects` its requests fail at
+        once; otherwise they get no answer, and its writes are applied late.
 
         Raises:
             StateError: no node has opened a store yet.
         """
-        if not (models := all_models()):
+        if not (models := all_models(self._loop)):
             raise StateError("no node of this world has opened a store")
         for model in models:
-            model.fail("down" if rejects else "hang", name := f"host {host.name}")
-            self._store_repairs.append(functools.partial(model.heal, name))
+            model.fail("down" if rejects else "hang", f"host {host.name}")
 
     def heal(self) -> None:
         """Ends all partitions and blocks, also those of the store."""
         self._network.heal()
-        while self._store_repairs:
-            self._store_repairs.pop()()
+        for model in all_models(self._loop):
+            for host in self.hosts:
+                model.heal(f"host {host.name}")
 
     def network(
         self, *, loss: float = 0, delay: tuple[float, float] | None = None, duplicates: float = 0

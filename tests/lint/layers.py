@@ -39,7 +39,7 @@ LIBRARY = {
     "link": "values core keyring serf io runtime tls",
     "topics": "values core keyring io runtime link",
     "api": "values core keyring serf io store runtime link topics",
-    "virtual": "values core keyring serf sim io runtime api consensus",
+    "virtual": "values core keyring serf sim io store runtime api consensus",
 }
 
 # What the upper layers may import of each other. The servers do not know each other.

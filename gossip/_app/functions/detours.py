@@ -68,9 +68,10 @@ class Detours:
         executor, ownership, now = self._executor, self._executor.handover.ownership, monotonic()
         name, _, _, timeout, _, _, start_by, _ = call
         is_timely = now < start_by < now + timeout * (1 + limits.WAIT_FRACTION) / 2
-        if not (is_timely and ownership.phase == "active" and name in executor.served):
+        if not is_timely or name not in executor.served or not self._app.serve:
             return await executor.on_call(peer, *call)  # which says why not
         group, stands_in = executor.served[name].group, False
+        step = _AS_OWNER if ownership.phase == "draining" else step
         executor.calls += 1  # a stop waits for this call
         try:
             if step == _PASS_ON and (ranking := self._failover.ranking(name, key)):
@@ -80,13 +81,13 @@ class Detours:
                     return await self._pass_on(target, step, key, call)
             if stands_in := await self._stands_in(step, name, key, start_by):
                 group.stand_ins[key] = group.stand_ins.get(key, 0) + 1
-            left = max(now + timeout - monotonic(), 1e-6)
-            return await executor.on_call(peer, *call[:3], left, *call[4:])
+            call = *call[:3], max(now + timeout - monotonic(), 1e-6), *call[4:]
+            return await executor.on_call(peer, *call)
         finally:
             if stands_in and (others := group.stand_ins.pop(key) - 1):
                 group.stand_ins[key] = others
             executor.calls -= 1
-            if ownership.phase != "active":
+            if ownership.phase == "draining":
                 self._app.notify()
 
     async def _pass_on(self, target: str, step: int, key: bytes, call: _Call) -> bytes:

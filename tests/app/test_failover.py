@@ -1,0 +1,310 @@
+"""`failover=True`, case by case. `test_failover_faults.py` has the runs under load."""
+
+import asyncio
+import time
+from functools import partial
+
+import pytest
+
+import gossip
+import gossip.blocking
+import gossip.sim
+from gossip._app.ownership.view import Servers
+from gossip._store.model import model_at
+from tests.app.counters import URL, stored
+from tests.app.pool import Pool, on
+from tests.app.site import cut
+
+KEY = "page"
+
+
+def declare(app, worker, *, store=URL, failover=True, **options):
+    worker.settings, worker.views = {"store": store} if store else {}, {}
+    shared = {"handover": worker.views, "handover_type": dict[str, int], **options}
+
+    @app.function(failover=failover, **shared)
+    async def count(page: str, then: str = "") -> tuple[str, int]:
+        worker.views[page] = worker.views.get(page, 0) + 1
+        if then == "raise":
+            raise ValueError(page)
+        if then == "hang":
+            await asyncio.sleep(5)
+        if then == "call":
+            return await only_at_owner.at_owner(page)
+        return worker.name, worker.views[page]
+
+    @app.function(**shared)
+    async def only_at_owner(page: str) -> tuple[str, int]:
+        return worker.name, worker.views.get(page, 0)
+
+    @app.function()
+    async def total() -> int:
+        return sum(views.values())
+
+    @app.function(failover=failover)
+    async def where(page: str) -> str:
+        return worker.name
+
+    views = worker.views
+    worker.count = lambda *args, key=KEY: on(worker, count.at_owner(key, *args))
+    worker.read = lambda: on(worker, only_at_owner.at_owner(KEY))
+    worker.where = lambda: on(worker, where.at_owner(KEY))
+    worker.total = lambda member: on(worker, total.at(member.name))
+
+
+async def ranked(world, count=3, key=KEY, declare=declare, **options):
+    """Returns the pool, and then its workers in their order for the key."""
+    pool = Pool(world, partial(declare, **options))
+    await pool.add(count)
+    await asyncio.sleep(1)
+    return pool, *map(pool.workers.get, Servers(pool.workers).ranking(key.encode()))
+
+
+def codes(worker):
+    return [each.code for each in worker.node.problems()]
+
+
+@gossip.sim.test(seeds=1)
+async def test_the_next_worker_stands_in_until_the_owner_has_been_ready_for_a_while(world, caplog):
+    _, owner, second, third = await ranked(world)
+    assert await third.count() == (owner.name, 1)
+    await asyncio.sleep(1)
+    world.block_loop(owner.host, 4)
+    assert await third.count() == (second.name, 2)
+    assert await second.count() == (second.name, 3)
+    assert await third.where() == second.name
+    assert (codes(third), second.views) == (["failover"], {})
+    assert f"finds that {owner.name} answers late" in caplog.text
+    metrics = third.node.stats().apps["test"]["function"]
+    assert metrics["count"]["failovers_total"] == 1
+    assert "failovers_total" not in metrics["total"]
+    assert await third.read() == (owner.name, 3)  # it waits, and the owner's cache is not used
+    assert await third.count() == (second.name, 4)
+    assert 9 < await world.until(lambda: not codes(third) + codes(second)) < 12
+    assert await third.count() == (owner.name, 5)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_nested_call_runs_in_the_stand_in_that_holds_its_key(world):
+    _, owner, second, third = await ranked(world)
+    world.block_loop(owner.host, 4)
+    assert await third.count("call") == (second.name, 1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_client_passes_over_an_owner_that_has_lost_the_store(world):
+    pool, owner, second, _ = await ranked(world)
+    [client] = await pool.add(serve=False)
+    assert await client.count() == (owner.name, 1)
+    world.block_store(owner.host, rejects=True)
+    assert await client.count() == (second.name, 2)  # the owner has refused it
+    assert await owner.count() == (second.name, 3)
+
+
+@pytest.mark.parametrize("store", [URL, None])
+@gossip.sim.test(seeds=1)
+async def test_beside_a_cut_link_the_call_reaches_the_owner_through_another_worker(world, store):
+    pool, owner, second, _ = await ranked(world, store=store)
+    cut(world, owner.host, second.host)
+    assert await second.count() == (owner.name, 1)
+    with pytest.raises(gossip.RemoteError) as raised:
+        await second.count("raise")
+    assert raised.value.member == owner.name
+    call = second.count("hang")
+    await world.until(lambda: owner.views[KEY] == 3)
+    pool.kill(owner)
+    with pytest.raises(gossip.RequestError, match=f"count at {owner.name} may have run"):
+        await call
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_call_that_was_sent_goes_nowhere_else(world):
+    _, owner, _, third = await ranked(world, timeout=2)
+    await third.count()
+    world.block_loop(owner.host, 3)
+    with pytest.raises(gossip.TimeoutExpired):
+        await third.count()
+    await asyncio.sleep(2)
+    assert stored() == [(KEY, 1)]
+
+
+@gossip.sim.test(seeds=1)
+async def test_the_search_for_a_ready_worker_ends_with_the_timeout(world):
+    _, owner, second = await ranked(world, 2, timeout=0.2)
+    world.block_loop(owner.host, 3)
+    began = world.now
+    with pytest.raises(gossip.UnavailableError, match=f"{owner.name} does not answer"):
+        await second.count()
+    assert world.now - began == pytest.approx(0.2, abs=0.01)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_dict_without_a_store_gets_no_stand_in(world):
+    _, owner, second, third = await ranked(world, store=None)
+    world.block_loop(owner.host, 3)
+    assert await third.where() == second.name
+    assert await third.count() == (owner.name, 1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_owner_without_the_option_is_neither_asked_nor_passed_over(world):
+    pool = Pool(world, declare)
+    first = Servers(["w0", "w1", "w2"]).owner(KEY.encode())
+    for name in "w0", "w1", "w2":
+        await pool.add(1, partial(declare, failover=name != first))
+    owner, caller, _ = sorted(pool.workers.values(), key=lambda each: each.name != first)
+    world.block_loop(owner.host, 3)
+    assert await asyncio.gather(caller.count(), caller.where()) == [(first, 1), first]
+    assert not codes(caller)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_newcomer_does_not_wait_for_a_blocked_worker_that_it_has_never_met(world):
+    pool = Pool(world, declare)
+    old = {each.name: each for each in await pool.add(3)}
+    key = next(k for k in map(str, range(99)) if Servers([*old, "w3"]).owner(k.encode()) == "w3")
+    former = old[Servers(old).owner(key.encode())]
+    world.block_loop(former.host, 30)
+    [new] = await pool.add()
+    began = world.now
+    assert await new.count(key=key) == (new.name, 1)
+    assert world.now - began < 1
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_entry_that_a_stand_in_has_added_reaches_the_owner_and_expires(world):
+    _, owner, _, third = await ranked(world, expire_after=8)
+    world.block_loop(owner.host, 5)
+    await third.count()
+    await world.until(lambda: owner.views == {KEY: 1}, within=6)
+    await world.until(lambda: not stored(), within=15)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_call_without_a_key_sees_what_a_stand_in_could_not_tell_the_owner(world):
+    _, owner, second = await ranked(world, 2)
+    cut(world, owner.host, second.host)
+    assert await second.count() == (second.name, 1)
+    assert await owner.total(owner) == 1
+
+
+@gossip.sim.test(seeds=1)
+async def test_while_the_store_is_down_for_all_a_call_fails_at_once(world):
+    _, _, _, third = await ranked(world)
+    model_at(URL).fail("down")
+    began = world.now
+    with pytest.raises(gossip.UnavailableError, match="cannot load the entry"):
+        await third.count()
+    assert world.now - began < 1
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_caller_whose_own_loop_was_blocked_passes_over_nobody(world):
+    _, owner, _, third = await ranked(world)
+    world.block([owner.host], [third.host])  # so that the timer comes before the answer
+    call = third.count()
+    await asyncio.sleep(0.01)
+    world.block_loop(third.host, 1)
+    await asyncio.sleep(0.99)
+    world.heal()
+    assert await call == (owner.name, 1)
+    assert not codes(third)
+
+
+def declare_job(app, worker, *, runs, seconds=0.0, store=URL):
+    worker.settings = {"store": store} if store else {}
+
+    @app.every(1, failover=True)
+    async def tick(slot) -> None:
+        runs.append((worker.name, slot.timestamp()))
+        await asyncio.sleep(seconds)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_job_goes_on_beside_a_blocked_owner_and_returns_to_it(world):
+    runs = []
+    _, owner, second, _ = await ranked(world, key="tick", declare=declare_job, runs=runs)
+    runs.clear()
+    world.block_loop(owner.host, 5)
+    await asyncio.sleep(5)
+    assert {name for name, _ in runs} == {second.name}
+    await asyncio.sleep(3)
+    assert [name for name, _ in runs[-2:]] == [owner.name] * 2
+    assert [slot for _, slot in runs] == [*range(int(runs[0][1]), int(time.time()) + 1)]
+
+
+@gossip.sim.test(seeds=1)
+async def test_nobody_stands_in_for_the_long_run_of_a_healthy_owner(world):
+    runs = []
+    _, owner, *_ = await ranked(world, key="tick", declare=declare_job, runs=runs, seconds=4)
+    await asyncio.sleep(5)
+    runs.clear()
+    await asyncio.sleep(8)
+    assert [name for name, _ in runs] == [owner.name] * 2
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_job_without_a_store_says_that_it_has_no_failover(world, caplog):
+    runs = []
+    _, owner, *_ = await ranked(world, key="tick", declare=declare_job, runs=runs, store=None)
+    assert "job tick has no failover, because that needs a store" in caplog.text
+    runs.clear()
+    world.block_loop(owner.host, 4)
+    await asyncio.sleep(3)
+    assert not runs
+
+
+@gossip.sim.test(seeds=1)
+async def test_declarations_after_the_start_have_failover_too(world):
+    def declare_others(app, worker):
+        declare(app, worker, failover=False)
+
+    pool, owner, second, third = await ranked(world, key="tick", declare=declare_others)
+    runs = []
+
+    async def declare_late(worker):
+        @worker.app.function(failover=True)
+        async def late(key: str) -> str:
+            return worker.name
+
+        worker.late = late
+        declare_job(worker.app, worker, runs=runs)
+
+    for worker in pool.workers.values():
+        await on(worker, declare_late(worker))
+    await asyncio.sleep(3)
+    runs.clear()
+    world.block_loop(owner.host, 5)
+    assert await on(third, third.late.at_owner("tick")) == second.name
+    await asyncio.sleep(2)
+    assert {name for name, _ in runs} == {second.name}
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_blocking_app_has_the_option(world):
+    runs = []
+
+    def declare_blocking(app, worker):
+        blocking = gossip.blocking.App("test")
+        worker.app, worker.settings = blocking._twin, {"store": URL}
+
+        @blocking.function(failover=True)
+        def where(key: str) -> str:
+            return worker.name
+
+        @blocking.every(1, failover=True)
+        def tick() -> None:
+            runs.append(worker.name)
+
+        worker.where = where.aio
+
+    _, owner, second = await ranked(world, 2, key="tick", declare=declare_blocking)
+    world.block_loop(owner.host, 5)
+    assert await on(second, second.where.at_owner("tick")) == second.name
+    await asyncio.sleep(2)
+    assert runs[-1] == second.name
+
+
+def test_a_job_with_a_group_refuses_the_option():
+    with pytest.raises(gossip.ArgumentError, match="a job with a group has no failover"):
+        gossip.App("test").every(1, group=lambda node: None, failover=True)(lambda: None)

@@ -4,15 +4,24 @@ The holder of the port binds an abstract Unix socket, the *marker*, which vanish
 A node on a fixed port binds none, so nobody takes over its port. A node that only listens there in
 addition to its own port also reads the marker: any datagram asks it to release the port.
 
+Every holder also listens on a Unix stream socket, and never accepts. The kernel resets the waiting
+connections when the holder ends, so the other nodes need not poll.
+
 Any local user can bind a marker or write to one. That changes only whether the pool takes a port
 that the same user could have bound, too.
 """
 
 from __future__ import annotations
 
+import asyncio
+import random
 import socket
+from collections.abc import Callable
+from contextlib import suppress
 
 from gossip._io.local_nodes import bind_abstract, label_digest
+from gossip._io.virtual_loop_marker import VirtualTimeLoop
+from gossip._native.udp import keep_from_children
 from gossip.members import Address
 
 
@@ -44,6 +53,33 @@ def request(bind: Address, label: str) -> bool:
     except OSError as error:
         return isinstance(error, BlockingIOError)  # earlier requests are still unread
     return True
+
+
+def hold(bind: Address) -> socket.socket | None:
+    """Keeps the other nodes in `pause` until the returned socket is closed. None if that fails."""
+    held = bind_abstract(_holder_name(bind), socket.SOCK_STREAM)
+    if held is not None:
+        held.listen(socket.SOMAXCONN)
+    return held
+
+
+async def pause(bind: Address, seconds: float, is_settled: Callable[[], bool]) -> None:
+    """Sleeps between two polls of the port. If its holder has called `hold`, and `is_settled()`,
+    skips all polls until that holder ends."""
+    loop = asyncio.get_running_loop()
+    if not isinstance(loop, VirtualTimeLoop):
+        with suppress(OSError), socket.socket(socket.AF_UNIX) as sock:
+            sock.setblocking(False)
+            sock.connect(_holder_name(bind))
+            if is_settled():
+                keep_from_children(sock.fileno())
+                seconds *= random.random()  # the waiting nodes must not all bind the port at once
+                await loop.sock_recv(sock, 1)
+    await asyncio.sleep(seconds)
+
+
+def _holder_name(bind: Address) -> str:
+    return f"\0gossip-held/{bind.host}/{bind.port}"
 
 
 def _name(bind: Address, label: str) -> str:

@@ -25,6 +25,8 @@ class Machine:
         is_agent = self._config.delegate_protocol_version == AGENT_VERSION
         if sockets.address == bind and self._config.bind_or_free and not is_agent:
             sockets.marker = shared_port.mark(bind, label, releases=False)
+        if sockets.address == bind:
+            sockets.held = shared_port.hold(bind)
         if bind.port:
             sockets.entry = local_nodes.register(bind, label, sockets.address.port)
 

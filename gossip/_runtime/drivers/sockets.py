@@ -28,7 +28,7 @@ class Sockets:
     """A node's bound UDP and TCP sockets. The TCP socket is not listening yet.
 
     entry: the socket that registers the node in `gossip._io.local_nodes`.
-    marker: the socket that marks its port in `gossip._io.shared_port`.
+    marker, held: the sockets that mark and hold its port in `gossip._io.shared_port`.
     """
 
     udp: socket.socket
@@ -36,6 +36,7 @@ class Sockets:
     address: Address
     entry: socket.socket | None = None
     marker: socket.socket | None = None
+    held: socket.socket | None = None
 
     @property
     def ipv6(self) -> bool:
@@ -58,7 +59,7 @@ class Sockets:
 
     def close(self) -> None:
         # The names first: the next node on this port binds the same ones.
-        for each in self.marker, self.entry, self.udp, self.tcp:
+        for each in self.marker, self.held, self.entry, self.udp, self.tcp:
             if each is not None:
                 each.close()
 

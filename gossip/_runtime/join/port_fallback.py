@@ -18,7 +18,7 @@ import os
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from gossip._io import limits
+from gossip._io import limits, shared_port
 from gossip._io.addresses import is_loopback
 from gossip._io.local_nodes import has_other_label, local_nodes
 from gossip._io.port_owner import find_port_owner, reloader_advice
@@ -237,12 +237,18 @@ class PortFallback:
         # Dial once even if the owner seems to be a member. Right after the start, no member
         # monitors it yet, so a new process may have replaced it unnoticed.
         await self._redial(joiner)
-        pause = limits.PORT_POLL_SECONDS
-        while True:
-            await asyncio.sleep(pause)
+        pause, known = limits.PORT_POLL_SECONDS, True
+
+        def is_known() -> bool:
             # The owner of a shared port is in the registry, and so has found this node itself.
-            is_known = self.is_member(driver) or self._machine.is_port_shared()
-            if is_known or not await self.listens():
+            return self.is_member(driver) or self._machine.is_port_shared()
+
+        while True:
+            if known:  # each call leaves a connection in the owner's backlog
+                await shared_port.pause(self._bind_address, pause, is_known)
+            else:
+                await asyncio.sleep(pause)
+            if (known := is_known()) or not await self.listens():
                 pause = limits.PORT_POLL_SECONDS
                 continue
             await self._redial(joiner)

@@ -45,11 +45,15 @@ class PortTakeover:
 
     async def run(self, joiner: Joiner) -> None:
         while True:
-            await asyncio.sleep(limits.TAKEOVER_POLL_SECONDS)
-            if shared_port.is_marked(self._bind, self._label):
-                self._is_shared, self._empty_polls, self._taken_polls = True, 0, 0
-            elif self._is_shared and not self._driver.closed and self._is_due(joiner):
+            await shared_port.pause(self._bind, limits.TAKEOVER_POLL_SECONDS, self._is_settled)
+            if not self._is_settled() and not self._driver.closed and self._is_due(joiner):
                 await self._take_over()
+
+    def _is_settled(self) -> bool:
+        """Whether there is nothing to take over: the port is marked, or is not shared."""
+        if is_marked := shared_port.is_marked(self._bind, self._label):
+            self._is_shared, self._empty_polls, self._taken_polls = True, 0, 0
+        return is_marked or not self._is_shared
 
     def _is_due(self, joiner: Joiner) -> bool:
         """Gives the pool a moment to detect a crash of the holder. The evidence of a crash is that
@@ -70,6 +74,7 @@ class PortTakeover:
                 sockets.marker = shared_port.mark(self._bind, self._label, releases=True)
                 if sockets.marker is None:
                     return
+                sockets.held = shared_port.hold(self._bind)
                 sockets.entry = local_nodes.register(self._bind, self._label, self._bind.port)
                 local_nodes.mark_informed(sockets.entry)  # this node has another entry
                 stack.callback(driver.listen(sockets.tcp).close)

@@ -210,6 +210,22 @@ class Rng:
     def below(self, n: int) -> int: ...
     def u64(self) -> int: ...
 
+_Coordinate: TypeAlias = tuple[tuple[float, ...], float, float, float]
+
+@final
+class Vivaldi:
+    def __new__(
+        cls,
+        rng: Rng,
+        vec: Sequence[float],
+        error: float = ...,
+        adjustment: float = 0,
+        height: float = ...,
+    ) -> Self: ...
+    def update(self, peer: object, payload: bytes, rtt: float) -> bool: ...
+    def coordinate(self) -> tuple[_Coordinate, int, int]: ...
+    def payload(self) -> bytes: ...
+
 @final
 class Suspicions:
     def __len__(self) -> int: ...
@@ -556,6 +572,13 @@ class Serf:
     def restore(self, clock: int, event_clock: int, query_clock: int) -> None:
         """Sets the clocks from a snapshot, before the start. Older events and queries are then
         ignored."""
+
+    def start_coordinates(self, seed: int) -> None: ...
+    def coordinate(self) -> tuple[_Coordinate, int, int]:
+        """This node's coordinate, the number of rejected coordinates, and that of resets."""
+
+    def measured(self, name: bytes) -> tuple[_Coordinate, float] | None:
+        """The coordinate that a member sent last, and the median of its latest round trips."""
 
     def clocks(self) -> tuple[int, int, int]:
         """The Lamport times of members, events and queries."""

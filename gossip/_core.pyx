@@ -49,6 +49,7 @@ include "core/members/broadcast_queue.pxi"  # the transmit-limited queue
 include "core/members/lamport.pxi"          # Lamport clocks
 include "core/members/dedup.pxi"            # deduplication of user events and queries
 include "core/members/early_intents.pxi"    # intents about names that are not members yet
+include "core/members/vivaldi.pxi"          # network coordinates
 include "core/members/serf_table.pxi"       # Serf's member table
 
 include "core/inspect/packets.pxi"          # packets as Python dictionaries
@@ -114,6 +115,7 @@ include "core/serf/user_broadcast.pxi"  # user broadcasts that every member forw
 include "core/serf/push_pull.pxi"       # the user state of a push/pull
 include "core/serf/leaving.pxi"         # leaving, and force-leave
 include "core/serf/reaper.pxi"          # periodic reaping and queue checks
+include "core/serf/coordinates.pxi"     # this node's network coordinate
 include "core/serf/dispatch.pxi"        # Serf's implementation of memberlist's delegate
 
 include "core/state/messages.pxi"         # replicated state: its messages

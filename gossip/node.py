@@ -335,7 +335,7 @@ class Node(Memberlist):
     def _measured_rtt(self, name: str) -> float | None:
         """The round trip of the latest probes of a member, in seconds. Show users this time:
         `distance` can be far off until the coordinates have settled."""
-        return self._serf.coordinates.local.measured_rtt(name)
+        return self._serf.measured_rtt(name)
 
     # Sending.
 

@@ -364,13 +364,6 @@ class NodeConfig(Config):
         fields: NodeFields = {**CONSUL, **given, **addresses, "tags": tags}
         return cls(**fields)
 
-    def settings(self) -> dict[str, int]:
-        """The settings that the core needs. Unless coordinates are disabled, `report_pings` is
-        turned on, because they are computed from the round-trip times of probes."""
-        settings = super(NodeConfig, self).settings()
-        settings["report_pings"] |= int(not self.disable_coordinates)
-        return settings
-
     def serf_settings(self) -> dict[str, int]:
         """The settings that the Serf layer of the core needs, with durations in nanoseconds."""
         serf_only = (

@@ -1,7 +1,7 @@
 """The Python part of Serf's layer, between the core and the user. It has no I/O and no clock.
 
 The core does everything that must go on while the interpreter is busy. This module converts the
-core's events to public events, and does the work that needs Python: tags, patterns, coordinates.
+core's events to public events, and does the work that needs Python: tags and patterns.
 Subclasses of `Layer` drive it: `gossip._runtime.drivers.serf_layer` on an event loop,
 `gossip.sim.serf` in virtual time.
 """
@@ -12,7 +12,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import Generic, Protocol, TypeVar
 
-from gossip._core import Records, Rng, Serf, Swim, is_internal_tag, member_of, members_of
+from gossip._core import Records, Serf, Swim, is_internal_tag, member_of, members_of
 from gossip._core_events import (
     ROW_META,
     ROW_NAME,
@@ -24,7 +24,7 @@ from gossip._core_events import (
     event_of,
 )
 from gossip._serf.coalesce_timer import Clock, Coalescer
-from gossip._serf.coordinates import Coordinate, CoordinateCache, encode_ping_payload
+from gossip._serf.coordinates import Coordinate
 from gossip._serf.query_arguments import INTERNAL, QueryParams, checked_text
 from gossip._serf.query_filters import Patterns, exact_pattern
 from gossip._serf.tags import STATE, decode_tags, encode_tags
@@ -98,7 +98,7 @@ class Layer(ABC, Generic[Q]):
         self.name = name
         self.config = config
         self.patterns = Patterns()
-        self.coordinates = CoordinateCache(Rng(seed).u64)
+        self._seed = seed
         self.queries = queries
         self.flapped = 0
         self.messages_unknown = 0
@@ -116,7 +116,8 @@ class Layer(ABC, Generic[Q]):
         if self.config.state:
             self.records = Records(core, self.wall(), self.now())
         self.coalescer = Coalescer(self.config, clock, self.publish)
-        self._update_ack_payload()
+        if not self.config.disable_coordinates:
+            self.serf.start_coordinates(self._seed)
 
     def follow_clock(self, *, behind: bool = False) -> bool:
         """Adjusts the records' clock after a jump of the wall clock. Returns whether it did."""
@@ -207,9 +208,14 @@ class Layer(ABC, Generic[Q]):
 
     def coordinate(self, name: str) -> Coordinate | None:
         """The local coordinate, or the one that a member sent in its last ack."""
-        return (
-            self.coordinates.local.coordinate if name == self.name else self.coordinates.get(name)
-        )
+        serf = self.serf
+        found = serf.coordinate() if name == self.name else serf.measured(encode_name(name))
+        return None if found is None else Coordinate(*found[0])
+
+    def measured_rtt(self, name: str) -> float | None:
+        """The median of the latest round trips to a member, in seconds."""
+        found = self.serf.measured(encode_name(name))
+        return None if found is None else found[1]
 
     def distance(self, name: str, other: str) -> float | None:
         """Estimates the round-trip time between two members, in seconds."""
@@ -222,8 +228,7 @@ class Layer(ABC, Generic[Q]):
         counts |= {"clock": clock, "event_clock": event_clock, "query_clock": query_clock}
         counts |= {"flapped": self.flapped, "messages_unknown": self.messages_unknown}
         counts["patterns_refused"] = self.patterns.refused
-        counts["coordinates_rejected"] = self.coordinates.rejected
-        counts["coordinate_resets"] = self.coordinates.local.resets
+        _, counts["coordinates_rejected"], counts["coordinate_resets"] = self.serf.coordinate()
         return counts if self.records is None else counts | self.records.stats()
 
     # Events of the core.
@@ -306,9 +311,6 @@ class Layer(ABC, Generic[Q]):
                     text += ": its clock and this node's differ by %.0f h"
                     hours = abs(ahead_ms) / 3.6e6
                     self.warn("clock", text, decode_name(owner) or "a member", hours)
-            case ("pinged", row, rtt_ns, payload):
-                self._handle_ping(row, rtt_ns, payload)
-                return core_event if self.config.report_pings else None
             case ("conflict", row, *_):
                 self.on_name_conflict(row[ROW_NAME])
                 return core_event
@@ -317,8 +319,6 @@ class Layer(ABC, Generic[Q]):
         return None
 
     def _handle_member_event(self, kind: str, name: str, event: Event) -> None:
-        if kind == "reaped":
-            self.coordinates.forget(name)
         if name in self._silent and kind in ("joined", "reaped"):
             self._silent.remove(name)
             # The coalescer may drop this join together with the failure before it.
@@ -372,16 +372,6 @@ class Layer(ABC, Generic[Q]):
         except (ValueError, RuntimeError):
             self.serf.ignore(handle)
         self.pump_soon()
-
-    def _handle_ping(self, row: MemberRow, rtt_ns: int, payload: bytes) -> None:
-        if self.config.disable_coordinates:
-            return
-        if self.coordinates.handle_ack(decode_name(row[ROW_NAME]), payload or b"", rtt_ns / 1e9):
-            self._update_ack_payload()
-
-    def _update_ack_payload(self) -> None:
-        if not self.config.disable_coordinates:
-            self.core.set_ack_payload(encode_ping_payload(self.coordinates.local.coordinate))
 
     # Calls into the core.
 

@@ -19,9 +19,6 @@ COALESCED_MAX: Final = 4096
 DELIVERED_MAX: Final = 1 << 16
 """Number of members whose last published event the member coalescer remembers."""
 
-COORDINATES_MAX: Final = 1 << 16
-"""Number of peers whose coordinates and round trips are cached, with LRU eviction."""
-
 FACTS_PER_RESPONSE: Final = 4
 """Number of a member's newest facts in a response to `ask_members`, so that it fits in a packet."""
 

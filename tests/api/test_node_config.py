@@ -63,8 +63,7 @@ def test_the_defaults_are_serf_s() -> None:
     assert settings["broadcast_timeout_ns"] == 5_000_000_000
     assert settings["tombstone_timeout_ns"] == 86_400_000_000_000
     assert config.settings()["delegate_protocol_version"] == 4
-    assert config.settings()["report_pings"] == 1
-    assert NodeConfig(disable_coordinates=True).settings()["report_pings"] == 0
+    assert config.settings()["report_pings"] == 0
 
 
 def test_the_profiles_are_memberlist_s() -> None:

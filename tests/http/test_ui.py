@@ -11,7 +11,7 @@ from importlib.resources import files
 from typing import Any
 
 import gossip
-from gossip._serf.coordinates import Coordinate, encode_ping_payload
+from gossip._serf.coordinates import Coordinate
 from gossip.catalog import TTL, Check, Health
 from gossip.catalog.records import CHECK, write_check
 from gossip.servers.http import Server, ui_handler
@@ -99,9 +99,8 @@ async def test_the_stream_has_measured_round_trips_and_no_estimates() -> None:
         node = a.services.node
         await until(lambda: "b" in a.page.feed.names)
         assert await distances() == {}
-        far_away = encode_ping_payload(Coordinate(height=0.5))
-        for seconds in (0.002, 0.090, 0.001):
-            node._serf.coordinates.handle_ack("b", far_away, seconds)
+        node._serf.coordinate = lambda _: Coordinate(height=0.5)
+        node._serf.measured_rtt = {"b": 0.002}.get
         assert (node.distance("b") or 0) > 0.1
         assert await distances() == {"b": 2.0}
 

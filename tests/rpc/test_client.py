@@ -9,7 +9,7 @@ import logging
 import pytest
 
 import gossip
-from gossip._serf.coordinates import Coordinate, encode_ping_payload
+from gossip._serf.coordinates import Coordinate
 from gossip.rpc import (
     AgentQuery,
     Client,
@@ -54,9 +54,8 @@ async def test_the_round_trip_of_a_member_is_measured_and_not_estimated() -> Non
         Client(str(server.address)) as client,
     ):
         await server.node.wait_for(2)
-        far_off = encode_ping_payload(Coordinate(height=1.0))
-        for _ in range(3):
-            server.node._serf.coordinates.handle_ack("db-1", far_off, 0.001)
+        server.node._serf.coordinate = lambda _: Coordinate(height=0.5)
+        server.node._serf.measured_rtt = {"db-1": 0.001}.get
         assert server.node.distance("db-1") > 0.1
         rows = {row.member.name: row.rtt for row in await client.pool()}
         assert rows == {"web-1": None, "db-1": 0.001}

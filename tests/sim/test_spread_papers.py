@@ -10,8 +10,8 @@ from statistics import fmean
 
 import pytest
 
-from gossip._core import Rng
-from gossip._serf.coordinates import Coordinate, Vivaldi
+from gossip._core import Rng, Vivaldi
+from gossip._serf.coordinates import Coordinate
 from gossip.sim.papers import rapid, serf_convergence, swim, vivaldi
 from gossip.sim.papers.result import Result
 from gossip.sim.papers.serf_convergence import Case, Spread
@@ -214,16 +214,16 @@ class PlainVivaldi:
 def test_a_second_vivaldi_written_from_the_page_goes_the_same_way(name: str) -> None:
     topology = vivaldi.TOPOLOGIES[name]
     rng, plain_rng, draw = Rng(7), Rng(7), Rng(8)
-    start = Coordinate((0.0,) * topology.dimensions)
-    nodes = [Vivaldi(rng.u64, start) for _ in range(topology.nodes)]
+    nodes = [Vivaldi(rng, (0.0,) * topology.dimensions) for _ in range(topology.nodes)]
     plain = [PlainVivaldi(plain_rng, topology.dimensions) for _ in range(topology.nodes)]
     for _ in range(100 * topology.nodes):
         i, j = draw.below(topology.nodes), draw.below(topology.nodes)
         if i != j:
-            nodes[i].update(f"node_{j}", nodes[j].coordinate, topology.rtt(i, j))
+            nodes[i].update(j, nodes[j].payload(), topology.rtt(i, j))
             plain[i].update(j, plain[j], topology.rtt(i, j))
     for node, other in zip(nodes, plain, strict=True):
-        assert node.coordinate.vec == pytest.approx(other.vec, abs=1e-7)
-        assert node.coordinate.height == pytest.approx(other.height, abs=1e-7)
-        assert node.coordinate.adjustment == pytest.approx(other.adjustment, abs=1e-7)
-        assert node.coordinate.error == pytest.approx(other.error, abs=1e-6)
+        place = Coordinate(*node.coordinate()[0])
+        assert place.vec == pytest.approx(other.vec, abs=1e-7)
+        assert place.height == pytest.approx(other.height, abs=1e-7)
+        assert place.adjustment == pytest.approx(other.adjustment, abs=1e-7)
+        assert place.error == pytest.approx(other.error, abs=1e-6)

@@ -21,6 +21,7 @@ cdef enum:
     INFLATED_BYTES_MAX = 1 << 17     # decompressed bytes of one datagram, all levels together
     MSGPACK_DEPTH_MAX = 1024         # protocol §2.2
     OCTETS_MAX = 4096                # bytes of a string sent as an array of numbers, §2.2
+    RTT_SECONDS_MAX = 10             # of a round trip that moves a coordinate; Serf §14
 
     # Values that Python encodes with `pack`.
     PACK_BYTES_MAX = 65536           # must fit one datagram

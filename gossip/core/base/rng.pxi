@@ -20,6 +20,11 @@ cdef inline uint64_t rng_u64(rng_t* rng) noexcept nogil:
     return rng_mix(rng.state)
 
 
+cdef inline double rng_unit(rng_t* rng) noexcept nogil:
+    """A uniform random number in [0, 1)."""
+    return (rng_u64(rng) >> 11) / 9007199254740992.0
+
+
 cdef inline uint32_t rng_below(rng_t* rng, uint32_t n) noexcept nogil:
     """A uniform random number in [0, n); 0 if n is 0."""
     cdef uint64_t product = (rng_u64(rng) >> 32) * n

@@ -249,6 +249,32 @@ cdef class Serf:
             member.reconnect_ns = timeout
         self.swim._release()
 
+    # --- coordinates ---
+
+    def start_coordinates(self, uint64_t seed):
+        serf_announce_coordinate(self.swim._acquire())
+        rng_seed(&self.serf.vivaldi_rng, seed)
+        self.serf.delegate.pinged = serf_pinged
+        self.swim._release()
+
+    def coordinate(self):
+        self.swim._acquire()
+        cdef vivaldi_t vivaldi = self.serf.vivaldi
+        self.swim._release()
+        return coordinate_fields(vivaldi.here), vivaldi.rejected, vivaldi.resets
+
+    def measured(self, bytes name not None):
+        cdef slice_t name_ = view_of(name)
+        cdef measured_t peer
+        self.swim._acquire()
+        cdef serf_member_t* member = serf_find(&self.serf.table, name_)
+        cdef bint known = member != NULL and member.measured != NULL and member.measured.count > 0
+        if known:
+            peer = member.measured[0]
+        self.swim._release()
+        if known:
+            return coordinate_fields(peer.coordinate), measured_median(&peer, False)
+
     # --- inspection ---
 
     def clocks(self):

@@ -1,13 +1,7 @@
 # msgpack_encoder.pxi: encodes Python values in memberlist's msgpack dialect (protocol §2).
 #
-# For payloads that Python builds: Serf's tags, filters, coordinates and key responses. The core's
+# For payloads that Python builds: Serf's tags, filters and key responses. The core's
 # own messages are encoded from their field tables (codec.pxi).
-
-cdef void put_float(writer_t* w, double value) noexcept:
-    cdef uint64_t bits
-    memcpy(&bits, &value, sizeof(bits))
-    writer_uint(w, 0xCB, 8, bits)
-
 
 cdef void put_bytes(writer_t* w, bytes value):
     msgpack_put_raw_head(w, <uint32_t>len(value))
@@ -26,7 +20,7 @@ cdef int put_value(writer_t* w, object value, int depth) except -1:
     elif isinstance(value, str):
         put_bytes(w, (<str>value).encode("utf-8", "surrogateescape"))
     elif isinstance(value, float):
-        put_float(w, value)
+        msgpack_put_real(w, value)
     elif isinstance(value, int):
         if value < 0:
             msgpack_put_signed(w, value)

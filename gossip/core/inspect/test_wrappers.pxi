@@ -42,6 +42,34 @@ cdef class Rng:
 
 
 @cython.final
+cdef class Vivaldi:
+    """A node's coordinate, and the round trips to its peers."""
+
+    cdef vivaldi_t v
+    cdef Rng rng
+    cdef dict peers
+
+    def __cinit__(self, Rng rng not None, vec, error=ERROR_WORST, adjustment=0, height=HEIGHT_MIN):
+        self.rng, self.peers = rng, {}
+        self.v.here = coordinate_t([*vec] + [0] * (DIMENSIONS - len(vec)), error, adjustment,
+                                   height, len(vec))
+
+    def update(self, peer, bytes payload not None, double rtt) -> bool:
+        room = self.peers.setdefault(peer, bytearray(sizeof(measured_t)))
+        cdef char* known = room
+        return vivaldi_update(&self.v, <measured_t*>known, view_of(payload), rtt, &self.rng.rng)
+
+    def coordinate(self):
+        return coordinate_fields(self.v.here), self.v.rejected, self.v.resets
+
+    def payload(self):
+        cdef uint8_t[PING_PAYLOAD_BYTES] bytes_
+        cdef writer_t writer = writer_of(bytes_, PING_PAYLOAD_BYTES)
+        coordinate_write(&writer, &self.v.here)
+        return slice_bytes(writer_slice(&writer))
+
+
+@cython.final
 cdef class Awareness:
     """A local health score."""
 

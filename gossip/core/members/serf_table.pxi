@@ -23,6 +23,7 @@ cdef struct serf_member_t:
     entry_t entry               # in the map of names
     address_entry_t at
     identity_t* identity        # NULL: the row is free
+    measured_t* measured        # NULL: it has not answered a probe yet
     uint64_t ltime              # Lamport time of the status
     uint64_t doubted            # `ltime` when the reaper last saw the member leaving
     int64_t left_ns             # when it failed or left; 0: it did not
@@ -98,6 +99,7 @@ cdef void serf_table_free(serf_table_t* self) noexcept nogil:
     cdef uint32_t at
     for at in range(self.count):
         identity_release(self.identities, serf_at(self, at).identity)
+        free(serf_at(self, at).measured)
     identities_release(self.identities)
     pages_free(&self.rows)
     pages_free(&self.order)
@@ -236,6 +238,7 @@ cdef void serf_remove(serf_table_t* self, serf_member_t* member) noexcept nogil:
     map_drop(&self.names, &member.entry)
     map_drop(&self.addresses, &member.at.entry)
     identity_release(self.identities, member.identity)
+    free(member.measured)
     member.identity = NULL
     member.order = self.free_row
     self.free_row = member.number

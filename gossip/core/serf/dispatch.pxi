@@ -89,6 +89,7 @@ cdef bint serf_attach(swim_t* s, const serf_settings_t* settings) noexcept nogil
     serf.event_clock = 1
     serf.query_clock = 1
     serf.leave_timer = -1
+    serf.vivaldi.here = coordinate_origin(DIMENSIONS)
     serf.seed = rng_u64(&s.rng)
     intents_init(&serf.intents, rng_u64(&s.rng))
     map_init(&serf.asked)

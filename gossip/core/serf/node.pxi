@@ -3,7 +3,7 @@
 # The layer is the `delegate` of a swim_t: memberlist reports membership changes and user messages
 # to it, and it sends messages and emits events through memberlist. Everything that other members
 # depend on is here, in C, so that it keeps running while the interpreter is busy. Features that
-# matter only to the local application (tags, coordinates, coalescing, snapshots) are in Python.
+# matter only to the local application (tags, coalescing, snapshots) are in Python.
 #
 # members.pxi tracks member status. serf/events.pxi and queries.pxi handle incoming events and
 # queries, and query_tracker.pxi tracks the queries that this node sent. leaving.pxi leaves the
@@ -149,6 +149,8 @@ cdef struct serf_t:
     int64_t relay_tokens_ns
     int64_t conflict_tokens_ns
     uint64_t[SERF_STATS] stats
+    vivaldi_t vivaldi
+    rng_t vivaldi_rng
     # Replicated state, and its callback for member changes. Both are NULL if it is disabled.
     state_t* replica
     void (*told)(swim_t* s, uint8_t kind, const serf_member_t* member) noexcept nogil

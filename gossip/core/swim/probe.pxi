@@ -438,6 +438,9 @@ cdef void handle_ack(swim_t* s, const ack_t* ack) noexcept nogil:
     if s.probe.phase != PROBE_IDLE and ack.seq_no == s.probe.sequence:
         if s.probe.phase == PROBE_DIRECT:
             on_round_trip(s, s.now_ns - s.probe.sent_ns)
+            if s.delegate != NULL and s.delegate.pinged != NULL:
+                s.delegate.pinged(s, identity_name(s.probe.target), ack.payload,
+                                  s.now_ns - s.probe.sent_ns)
         if s.probe.phase == PROBE_DIRECT and s.settings.report_pings:
             event = event_of(EVENT_PINGED)
             event.identity = s.probe.target

@@ -93,6 +93,27 @@ cdef bint msgpack_signed(cursor_t* c, int64_t* out) noexcept nogil:
     return True
 
 
+cdef bint msgpack_real(cursor_t* c, double* out) noexcept nogil:
+    """A float of either width, or an integer; nil is 0."""
+    cdef uint8_t head = 0
+    cdef uint64_t bits = 0
+    cdef uint32_t short_bits
+    cdef float short_value
+    cdef bint negative = False, ok = cursor_u8(c, &head)
+    if head == 0xCB:
+        ok = cursor_uint(c, 8, &bits)
+        memcpy(out, &bits, 8)
+    elif head == 0xCA:
+        ok = cursor_uint(c, 4, &bits)
+        short_bits = <uint32_t>bits
+        memcpy(&short_value, &short_bits, 4)
+        out[0] = short_value
+    else:
+        ok = ok and (head == 0xC0 or msgpack_number(c, head, &bits, &negative))
+        out[0] = <double><int64_t>bits if negative else <double>bits
+    return ok
+
+
 cdef bint msgpack_bool(cursor_t* c, uint8_t* out) noexcept nogil:
     """True, false, the one-byte integers 0 and 1, or nil for false."""
     cdef uint8_t head
@@ -331,6 +352,12 @@ cdef inline void msgpack_put_signed(writer_t* w, int64_t value) noexcept nogil:
         writer_uint(w, 0xD2, 4, bits)
     else:
         writer_uint(w, 0xD3, 8, bits)
+
+
+cdef void msgpack_put_real(writer_t* w, double value) noexcept nogil:
+    cdef uint64_t bits
+    memcpy(&bits, &value, sizeof(bits))
+    writer_uint(w, 0xCB, 8, bits)
 
 
 cdef inline void msgpack_put_raw_head(writer_t* w, uint32_t n) noexcept nogil:

@@ -10,8 +10,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from math import cos, hypot, log10, pi, sin, sqrt
 
-from gossip._core import Rng
-from gossip._serf.coordinates import DIMENSIONS, Coordinate, Vivaldi
+from gossip._core import Rng, Vivaldi
+from gossip._serf.coordinates import DIMENSIONS, Coordinate
 from gossip.sim import _parallel
 from gossip.sim.papers.result import Result, chart, percentile, table
 
@@ -77,9 +77,9 @@ def square(i: int, j: int) -> float:
 
 
 def errors_of(nodes: Sequence[Vivaldi], topology: Topology) -> list[float]:
+    places = [Coordinate(*node.coordinate()[0]) for node in nodes]
     return [
-        abs(nodes[i].coordinate.distance(nodes[j].coordinate) - topology.rtt(i, j))
-        / topology.rtt(i, j)
+        abs(places[i].distance(places[j]) - topology.rtt(i, j)) / topology.rtt(i, j)
         for i in range(topology.nodes)
         for j in range(i + 1, topology.nodes)
     ]
@@ -90,7 +90,7 @@ def run_cycle(nodes: Sequence[Vivaldi], rtt: Callable[[int, int], float], rng: R
     for i, node in enumerate(nodes):
         j = rng.below(len(nodes))
         if i != j:
-            node.update(f"node_{j}", nodes[j].coordinate, rtt(i, j))
+            node.update(j, nodes[j].payload(), rtt(i, j))
 
 
 @dataclass(frozen=True)
@@ -112,8 +112,7 @@ def error_curve(task: tuple[str, int]) -> ErrorCurve:
     for i in range(topology.nodes):  # draw the random RTTs in a fixed order
         for j in range(i + 1, topology.nodes):
             topology.rtt(i, j)
-    start = Coordinate((0.0,) * topology.dimensions)
-    nodes = [Vivaldi(rng.u64, start) for _ in range(topology.nodes)]
+    nodes = [Vivaldi(rng, (0.0,) * topology.dimensions) for _ in range(topology.nodes)]
     averages, highest = [], []
     for cycle in range(1, CYCLES + 1):
         run_cycle(nodes, topology.rtt, rng)
@@ -127,10 +126,10 @@ def error_curve(task: tuple[str, int]) -> ErrorCurve:
 def drift(seed: int) -> float:
     """Returns the fraction of the pool's distance from the origin that remains at the end."""
     rng = Rng(seed)
-    nodes = [Vivaldi(rng.u64, Coordinate(corner)) for corner in CORNERS]
+    nodes = [Vivaldi(rng, corner) for corner in CORNERS]
 
     def off_center() -> float:
-        spans = zip(*(node.coordinate.vec for node in nodes), strict=True)
+        spans = zip(*(Coordinate(*node.coordinate()[0]).vec for node in nodes), strict=True)
         return hypot(*((min(span) + max(span)) / 2 for span in spans))
 
     for _ in range(CYCLES):

@@ -180,6 +180,7 @@ def macros() -> list[tuple[str, str | None]]:
 # Where the parts of an extension lie that is more than one file.
 PARTS = {
     "_core": "gossip/core/**/*.pxi",
+    "worker": "gossip/_native/*.pxi",
     "limiter": "gossip/_native/limiting/*.pxi",
     "values": "gossip/_native/converting/*.pxi",
     "sim": "gossip/_native/simulator/*.pxi",

@@ -17,6 +17,8 @@ import gossip._util.exit_hooks as _exit_hooks  # noqa: F401
 if TYPE_CHECKING:
     from gossip import blocking as blocking
     from gossip._api import *  # noqa: F403
+
+    __version__: str
 else:
     from functools import cache as _cache
 
@@ -48,6 +50,10 @@ else:
 
         Any name that `_api.py` does not list is tried as a submodule, such as `blocking`.
         """
+        if name == "__version__":
+            from gossip._version import version
+
+            return version()
         if name.startswith("_") and name != "__all__":
             raise AttributeError(f"module 'gossip' has no attribute {name!r}")
         from importlib import import_module

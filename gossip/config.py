@@ -8,7 +8,7 @@ created.
 # No `from __future__ import annotations`: `_settings` reads the annotations at import time.
 
 import ipaddress
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePath
 from typing import Annotated, Literal, Self, TypeAlias, TypedDict, Unpack, get_args
@@ -84,6 +84,7 @@ class Tuning(TypedDict, total=False):
     driver: DriverChoice
     loop_lag_bound: float
     app_stall_timeout: float | None
+    thread_cpus: Collection[int] | None
     trace_file: str | PurePath | None
     trace_payloads: bool
 
@@ -148,6 +149,7 @@ DEFAULT_BIND = Default(f"127.0.0.1:{DEFAULT_PORT}")
     {
         2: "handle_signals early_gossip crash_evidence trace_file trace_payloads",
         3: "silence_timeout",
+        6: "thread_cpus",
     }
 )
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False, repr=False)
@@ -455,6 +457,12 @@ class Config(Value):
         "driver='thread'. With driver='asyncio', a node can never answer while its loop is "
         "blocked",
     ] = None
+    thread_cpus: Annotated[
+        Collection[int] | None,
+        Checked(validation.cpus_problem),
+        "the CPUs on which the packet thread runs, such as `[0, 1]`. None means those of the "
+        "thread that starts the node",
+    ] = None
     trace_file: Annotated[
         str | PurePath | None,
         Checked(validation.path_problem),
@@ -481,6 +489,8 @@ class Config(Value):
             object.__setattr__(self, "key", given_keys(self.key))
         if self.cidrs_allowed is not None:
             object.__setattr__(self, "cidrs_allowed", tuple(self.cidrs_allowed))
+        if self.thread_cpus is not None:
+            object.__setattr__(self, "thread_cpus", tuple(sorted(self.thread_cpus)))
         if self.app_stall_timeout is None:
             stall_timeout = APP_STALL_DEFAULT if self.driver == "auto" else 0.0
             object.__setattr__(self, "app_stall_timeout", stall_timeout)

@@ -18,6 +18,12 @@ monotonic: Callable[[], float] = partial(time.clock_gettime, _CLOCK)
 monotonic_ns: Callable[[], int] = partial(time.clock_gettime_ns, _CLOCK)
 
 
+def until_tick(seconds: float) -> float:
+    """The time until the clock's next multiple of `seconds`. Periodic tasks that sleep for this
+    time share their wake-ups. A timer that fires 10 ms early does not get the same tick again."""
+    return seconds + 0.01 - (monotonic() + 0.01) % seconds
+
+
 def keep_running(loop: asyncio.AbstractEventLoop) -> None:
     """Gives the application's loop this clock, if a test may stop the loop's own. A node cannot
     start without timers, and a timer that is set in frozen time would be due decades later."""

@@ -68,14 +68,19 @@ class _RealThread(threading.Thread):
     """An OS thread under gevent, where `threading.Thread` would start a greenlet."""
 
     _id: int | None = None
+    _alive: Any = None
 
     def start(self) -> None:
         self._alive = original("_thread", "allocate_lock")()
         self._alive.acquire()
-        original("_thread", "start_new_thread")(self._main, ())
+        started = original("_thread", "allocate_lock")()
+        started.acquire()
+        original("_thread", "start_new_thread")(self._main, (started,))
+        started.acquire()
 
-    def _main(self) -> None:
-        self._id = threading.get_ident()
+    def _main(self, started: Any) -> None:
+        self._id, self._native_id = threading.get_ident(), threading.get_native_id()
+        started.release()
         try:
             self.run()
         finally:
@@ -89,7 +94,7 @@ class _RealThread(threading.Thread):
         return self._id
 
     def is_alive(self) -> bool:
-        return bool(self._alive.locked())
+        return bool(self._alive and self._alive.locked())
 
     def join(self, timeout: float | None = None) -> None:
         if self._alive.acquire(timeout=-1 if timeout is None else timeout):

@@ -27,8 +27,9 @@ cores would help little, and each needs file descriptors."""
 THREAD_STOP_SECONDS: Final = 5.0
 """How long closing a node waits for its packet thread."""
 
-CLOCK_SECONDS: Final = 1.0
-"""How often a node with replicated state checks whether the wall clock was corrected."""
+IDLE_BEAT_SECONDS: Final = 5.0
+"""How often the thread driver wakes an idle event loop; more often if `app_stall_timeout` is short.
+"""
 
 LAG_INTERVAL_SECONDS: Final = 0.25
 """Interval at which event loop lag is measured; shorter if `app_stall_timeout` is short."""

@@ -10,7 +10,9 @@
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <poll.h>
+#include <pthread.h>
 #include <stdint.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
@@ -111,6 +113,24 @@ static inline int gossip_poll(struct pollfd *fds, unsigned count, int64_t ns)
     return ppoll(fds, count, ns < 0 ? NULL : &timeout, NULL);
 }
 
+/* Opens the file that shows the calling thread's system call, and finds its processor clock. */
+static inline int gossip_open_thread_state(int *clock)
+{
+    pthread_getcpuclockid(pthread_self(), clock);
+    return open("/proc/thread-self/syscall", O_RDONLY | O_CLOEXEC);
+}
+
+/* Whether that thread sleeps in a wait for this epoll set. */
+static inline int gossip_waits_in_epoll(int state_fd, int epoll_fd)
+{
+    char text[40] = "", *rest = text;
+    long call = pread(state_fd, text, sizeof text - 1, 0) > 0 ? strtol(text, &rest, 10) : 0;
+#ifdef SYS_epoll_wait
+    call = call == SYS_epoll_wait ? SYS_epoll_pwait : call;
+#endif
+    return call == SYS_epoll_pwait && strtol(rest, NULL, 16) == epoll_fd;
+}
+
 #else
 
 #include <sys/random.h>
@@ -190,7 +210,17 @@ static inline int gossip_poll(struct pollfd *fds, unsigned count, int64_t ns)
     return poll(fds, count, ns < 0 ? -1 : ms < INT32_MAX ? (int)ms : INT32_MAX);
 }
 
+static inline int gossip_open_thread_state(int *clock) { (void)clock; return -1; }
+static inline int gossip_waits_in_epoll(int file, int set) { (void)file, (void)set; return 0; }
+
 #endif
+
+static inline int64_t gossip_clock_ns(int clock)
+{
+    struct timespec now = {0, 0};
+    clock_gettime((clockid_t)clock, &now);
+    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
 
 static inline void gossip_close_waker(gossip_waker *waker)
 {

@@ -33,6 +33,8 @@ cdef extern from "system.h" nogil:
     void gossip_wake(const gossip_waker* waker)
     void gossip_drain(const gossip_waker* waker)
 
+include "loop_watch.pxi"
+
 
 @cython.final
 cdef class Worker:
@@ -57,10 +59,11 @@ cdef class Worker:
     cdef int64_t silent             # the worker is waiting for the loop's next heartbeat
     cdef int64_t stall_count        # number of stalls
     cdef int64_t patience_ns        # never changes
+    cdef loop_watch_t watch
 
     def __cinit__(self, Endpoint endpoint not None, *, int64_t patience_ns=INT64_MAX):
         self.to_loop.read_fd = self.to_loop.write_fd = -1
-        self.to_thread.read_fd = self.to_thread.write_fd = -1
+        self.to_thread.read_fd = self.to_thread.write_fd = self.watch.state_fd = -1
         self.endpoint = endpoint
         self.core = endpoint.core
         if self.core.lock == NULL or self.core._borrows_lock():
@@ -72,11 +75,13 @@ cdef class Worker:
             raise OSError(errno, "cannot create the wake-up descriptors of the worker thread")
 
     def __dealloc__(self):
+        self._close_watch()
         gossip_close_waker(&self.to_loop)
         gossip_close_waker(&self.to_thread)
 
     def close(self):
         """Frees the descriptors at once. Only the loop may call this, after the thread's end."""
+        self._close_watch()
         gossip_close_waker(&self.to_loop)
         gossip_close_waker(&self.to_thread)
 
@@ -101,10 +106,32 @@ cdef class Worker:
         return bool(goes_on)
 
     def beat(self):
-        """The event loop's heartbeat. Call it several times per `patience_ns`."""
+        """The event loop's heartbeat. An idle loop needs none after `watch_loop`."""
         gossip_store(&self.loop_seen_ns, monotonic_ns())
         if gossip_load(&self.silent):
             gossip_wake(&self.to_thread)
+
+    def watch_loop(self, int epoll_fd, int64_t interval_ns):
+        """Call it on the loop's thread, before `run`. The worker then wakes the loop for a beat
+        each `interval_ns`, unless the loop is idle (`loop_watch.pxi`)."""
+        self.watch.state_fd = gossip_open_thread_state(&self.watch.clock)
+        self.watch.epoll_fd, self.watch.interval_ns = epoll_fd, interval_ns
+        self.watch.due_ns = monotonic_ns() + interval_ns
+
+    def asked_at(self):
+        """The monotonic time in ns at which a beat was asked for; None if none is awaited."""
+        return gossip_load(&self.watch.due_ns) if gossip_load(&self.watch.asked) else None
+
+    def answer(self, int64_t noise_ns):
+        """Answers the request for a beat. Only the loop may call this, and only if one waits."""
+        gossip_store(&self.watch.noise_ns, noise_ns)
+        gossip_store(&self.watch.due_ns, monotonic_ns() + self.watch.interval_ns)
+        gossip_store(&self.watch.asked, 0)
+
+    cdef void _close_watch(self) noexcept:
+        if self.watch.state_fd >= 0:
+            close_fd(self.watch.state_fd)
+        self.watch.state_fd = -1
 
     @property
     def stalls(self):
@@ -149,7 +176,10 @@ cdef class Worker:
         fds[1].fd = self.endpoint.fd
         while self._before_poll(&deadline):
             fds[1].events = <short>(POLLIN | (POLLOUT if blocked else 0))
-            self._wait(fds, 0 if undone else min(deadline, self._stall_deadline()))
+            self._wait(fds, 0 if undone else min(
+                deadline, self._stall_deadline(), loop_watch_deadline(&self.watch)))
+            if loop_watch_look(&self.watch, &self.loop_seen_ns):
+                gossip_wake(&self.to_loop)
             if monotonic_ns() >= self._stall_deadline():
                 gossip_store(&self.stall_count, gossip_load(&self.stall_count) + 1)
                 return True

@@ -190,6 +190,12 @@ def accept_member_problem(value: object) -> str | None:
     return None if value is None or callable(value) else "must be a function of a Member"
 
 
+def cpus_problem(value: object) -> str | None:
+    cpus = value if isinstance(value, list | tuple | set | frozenset | range) else ()
+    valid = value is None or (cpus and all(type(cpu) is int and 0 <= cpu < 1 << 16 for cpu in cpus))
+    return None if valid else f"must be one or more CPU numbers, such as [0, 1], not {value!r}"
+
+
 def networks_problem(value: object) -> str | None:
     if value is None:
         return None

@@ -374,7 +374,7 @@ _HINTS = get_type_hints(AgentConfig, include_extras=True)
 AGENT_SETTINGS: Mapping[str, Setting] = {
     field.name: Setting(*_HINTS[field.name].__metadata__) for field in fields(AgentConfig)
 }
-_IN_CODE_ONLY = {"accept_member", "handle_signals", "store"}
+_IN_CODE_ONLY = {"accept_member", "handle_signals", "store", "thread_cpus"}
 NODE_SETTINGS: Mapping[str, Setting] = {
     name: each for name, each in declared(NodeConfig).items() if name not in _IN_CODE_ONLY
 }

@@ -35,6 +35,7 @@ from gossip._app.messages import Peer
 from gossip._app.metrics import Description, Histogram, Metrics
 from gossip._app.ownership.feature import Ownership
 from gossip._io import fork_safety
+from gossip._io.clock import until_tick
 from gossip._util.text import printable
 from gossip.errors import ArgumentError, ClosedError, GossipError, RequestError, TimeoutExpired
 
@@ -83,7 +84,7 @@ class Caches(Feature[CacheSpec]):
 
     async def _sweep(self) -> None:
         while True:
-            await asyncio.sleep(limits.SWEEP_SECONDS)
+            await asyncio.sleep(until_tick(limits.SWEEP_SECONDS))
             for store in self._all_stores():
                 while store.remove_expired(limits.BATCH_ENTRIES):
                     await asyncio.sleep(0)

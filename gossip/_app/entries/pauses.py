@@ -7,6 +7,7 @@ import asyncio
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.ownership.feature import Ownership
+from gossip._io.clock import until_tick
 
 
 class Pauses:
@@ -23,6 +24,6 @@ class Pauses:
     async def watch(self) -> None:
         while True:
             before = self._now()
-            await asyncio.sleep(limits.PAUSE_SECONDS / 2)
+            await asyncio.sleep(until_tick(limits.PAUSE_SECONDS / 2))
             if self._now() > before + limits.PAUSE_SECONDS:
                 self._began, self._ended = before, self._now()

@@ -16,6 +16,7 @@ from gossip._app.jobs.spec import JobSpec
 from gossip._app.jobs.watchdog import Watchdog
 from gossip._app.messages import Peer
 from gossip._app.metrics import Description, Metrics
+from gossip._io.clock import until_tick
 
 
 class Jobs(Feature[JobSpec]):
@@ -59,7 +60,7 @@ class Jobs(Feature[JobSpec]):
 
     async def _watch(self) -> None:
         while True:
-            await asyncio.sleep(limits.CLOCK_CHECK_SECONDS)
+            await asyncio.sleep(until_tick(limits.CLOCK_CHECK_SECONDS))
             for watchdog in self._watchdogs:
                 watchdog.check()
 

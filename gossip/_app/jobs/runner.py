@@ -19,6 +19,7 @@ from gossip._app.jobs.schedule import now
 from gossip._app.jobs.slots import Slots
 from gossip._app.jobs.spec import JobSpec
 from gossip._app.metrics import Histogram, Metrics
+from gossip._io.clock import until_tick
 
 _log = logging.getLogger("gossip")
 
@@ -75,7 +76,7 @@ class JobRunner:
             slot = self._choose_slot()
             if (seconds := (slot - now()) / 1000) <= 0:
                 return slot
-            await self._app.until(over, min(seconds, limits.CLOCK_CHECK_SECONDS))
+            await self._app.until(over, min(seconds, until_tick(limits.CLOCK_CHECK_SECONDS)))
         return None
 
     def _choose_slot(self) -> int:

@@ -27,7 +27,7 @@ from gossip._app.ownership.view import seed_of
 from gossip._app.rate_limit.takes import Key, Rate, TakeCounts, Takes
 from gossip._app.rate_limit.transfer import send_rows
 from gossip._core_events import packed
-from gossip._io.clock import monotonic_ns
+from gossip._io.clock import monotonic_ns, until_tick
 from gossip._native.limiter import Limiter, hash_key
 
 if TYPE_CHECKING:
@@ -190,7 +190,7 @@ class RateLimits(Feature[_RateOf]):
     async def _expire(self) -> None:
         position = 0
         while True:
-            await asyncio.sleep(0 if position else limits.EXPIRE_SECONDS)
+            await asyncio.sleep(0 if position else until_tick(limits.EXPIRE_SECONDS))
             position = self.limiter.expire(position, monotonic_ns())
 
     def _has_counts(self, name: str, expected: bool) -> bool:

@@ -518,6 +518,7 @@ class Driver:
         return limits.LAG_INTERVAL_SECONDS
 
     def _on_beat(self, late: float) -> None:
+        self.layer.follow_clock()
         if late > limits.LATE_SECONDS:
             text = f"the process or its event loop stalled for {late:.1f} s"
             self.problems.note("late", "", text)

@@ -78,6 +78,9 @@ class UpperLayer(Protocol):
     def started(self) -> None:
         """Called when the core has started."""
 
+    def follow_clock(self) -> object:
+        """Called at each beat of the loop, which also follows each step of the wall clock."""
+
     def handle_event(self, event: CoreEvent) -> MemberlistEvent | None:
         """Handles a core event. Returns the event if the driver must handle it too, else None."""
 
@@ -121,6 +124,9 @@ class PlainLayer:
         pass
 
     def started(self) -> None:
+        pass
+
+    def follow_clock(self) -> None:
         pass
 
     def handle_event(self, event: CoreEvent) -> MemberlistEvent | None:

@@ -27,7 +27,6 @@ from gossip._io.env_defaults import store_label
 from gossip._runtime.diagnostics import report_request
 from gossip._runtime.drivers.internal_queries import InternalQueries
 from gossip._runtime.drivers.layer_interface import DriverInterface
-from gossip._runtime.drivers.loop_lag import LoopLagMonitor
 from gossip._runtime.handles.queries import Queries, Query
 from gossip._runtime.requests import wire
 from gossip._runtime.requests.client import RequestClient
@@ -137,9 +136,6 @@ class SerfLayer(Layer[Query]):
                 from gossip._runtime.storage.state_db import StateFile
 
                 self._file = StateFile(Path(self.config.state_path), self.records, host)
-        self._clock_check = LoopLagMonitor(
-            host.loop, limits.CLOCK_SECONDS, lambda _: self.follow_clock()
-        )
         self.answers = InternalQueries(host, self, self.state)
         self.request_client, self.request_server = RequestClient(host), RequestServer(host)
         if self.config.snapshot_path is not None:
@@ -176,8 +172,6 @@ class SerfLayer(Layer[Query]):
     def started(self) -> None:
         """Called when the core has started."""
         self.request_server.start()
-        if self.records is not None:
-            self._clock_check.start()
         if self._file is not None:
             self._file.start()
         if self._stored is not None:
@@ -207,7 +201,6 @@ class SerfLayer(Layer[Query]):
     async def close(self) -> None:
         """Called after the core has stopped."""
         await close_all(
-            self._clock_check.stop,
             self.request_client.close,
             self.request_server.close,
             self.coalescer.close,
@@ -228,14 +221,12 @@ class SerfLayer(Layer[Query]):
 
     def forked(self) -> None:
         """Called in a forked child: stops writing the parent's files."""
-        self._clock_check.stop()
         if self.snapshot_writer is not None:
             self.snapshot_writer.detach()
         if self._file is not None:
             self._file.detach()
 
     def abandon(self) -> None:
-        self._clock_check.stop()
         self.request_client.close()
         for file in self.snapshot_writer, self._file, self._stored, self.store:
             if file is not None:

@@ -21,6 +21,7 @@ from weakref import WeakSet
 from gossip._aead import Backend
 from gossip._io import limits
 from gossip._io.gevent_compat import real_thread
+from gossip._io.native_thread import start_native_thread
 from gossip._native.udp import WAITING, Endpoint
 from gossip._native.worker import Worker
 from gossip._runtime.drivers.asyncio_driver import Driver
@@ -36,6 +37,8 @@ if TYPE_CHECKING:
     from gossip._runtime.diagnostics.packet_trace import Trace
 
 _NEVER = (1 << 63) - 1
+_NOISE_NS = 15_000  # the error of a measurement of the other threads' processor time
+_PACKET_THREAD_NS = 1_000_000  # what another node's thread uses between two such measurements
 _log = logging.getLogger("gossip")
 
 
@@ -84,12 +87,20 @@ class ThreadDriver(Driver):
         self.loop.add_reader(self._worker.fileno(), self._on_wakeup)
         name = f"gossip packets of {self.name}"
         thread = real_thread(name, _serve, self._worker, self.name, self._stall_timeout)
+        interval = min(limits.LAG_INTERVAL_SECONDS, (self._stall_timeout or math.inf) / 4)
+        self._worker.watch_loop(_epoll_of(self.loop), round(interval * 1e9))
+        self.lag_monitor.asked_at = self._worker.asked_at
         self._worker.beat()
-        thread.start()
+        start_native_thread(thread, "gossip packets")
         _threads.add(self)
         self._stop = weakref.finalize(self, _stop, self._worker, thread, os.getpid())
         # Not at exit: it would stop the thread before the program's own exit handlers.
         self._stop.atexit = False
+        if cpus := self._config.thread_cpus:
+            try:
+                os.sched_setaffinity(thread.native_id or -1, cpus)
+            except (OSError, AttributeError) as error:  # only Linux has the call
+                _log.warning("%s: thread_cpus=%s is ignored: %s", self.name, [*cpus], error)
 
     def _close_packets(self) -> None:
         self.loop.remove_reader(self._worker.fileno())
@@ -135,9 +146,11 @@ class ThreadDriver(Driver):
         return self._config.app_stall_timeout or 0.0
 
     def _lag_interval(self) -> float:
-        return min(limits.LAG_INTERVAL_SECONDS, (self._stall_timeout or math.inf) / 4)
+        return min(limits.IDLE_BEAT_SECONDS, (self._stall_timeout or math.inf) / 12)
 
     def _on_beat(self, late: float) -> None:
+        if self._worker.asked_at():
+            self._worker.answer(_NOISE_NS + _PACKET_THREAD_NS * (len(_threads) - 1))
         self._worker.beat()
         super()._on_beat(late)
 
@@ -145,6 +158,8 @@ class ThreadDriver(Driver):
         if self.closed:  # in a forked child, the events belong to the parent
             return
         self._worker.heard()
+        if self._worker.asked_at():
+            self.lag_monitor.beat()
         self._process_output(WAITING)
 
     def _arm_timer(self) -> None:
@@ -152,6 +167,12 @@ class ThreadDriver(Driver):
 
 
 _threads: WeakSet[ThreadDriver] = WeakSet()
+
+
+def _epoll_of(loop: object) -> int:
+    """The descriptor on which asyncio's loop or uvloop waits; -1 for other loops."""
+    fileno = getattr(getattr(loop, "_selector", None), "fileno", lambda: -1)
+    return int(getattr(loop, "_get_backend_id", fileno)())
 
 
 def _stop_all() -> None:
@@ -177,6 +198,8 @@ def make_driver(
         needs_gil = aead.needs_gil and keyring.keys
         green = not isinstance(_thread.start_new_thread, BuiltinFunctionType)  # patched by gevent
         threaded = not (needs_gil or green or len(_threads) >= limits.THREADS_MAX)
+    if config.thread_cpus and not threaded:
+        _log.warning("%s: thread_cpus is ignored: the asyncio driver has no thread", name)
     return (ThreadDriver if threaded else Driver)(name, config, keyring, aead, hub, layer)
 
 

@@ -21,6 +21,8 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any
 
+from gossip._io.gevent_compat import real_thread
+from gossip._io.native_thread import start_native_thread
 from gossip._native.dns import CLIENT_BYTES, Repeater, key_of
 from gossip._native.udp import keep_from_children
 from gossip.catalog import Services
@@ -85,12 +87,7 @@ class CacheThread:
         self._hits = 0  # the thread's hit count at the last check
         self._miss_socket, theirs = socket.socketpair(type=socket.SOCK_DGRAM)
         sockets = self._miss_socket, theirs, datagrams.dup()
-        thread = threading.Thread(
-            target=self._repeater.run,
-            args=(sockets[2].fileno(), theirs.fileno()),
-            name="gossip DNS",
-            daemon=True,
-        )
+        thread = real_thread("gossip DNS", self._repeater.run, sockets[2].fileno(), theirs.fileno())
         # Also stop the thread on garbage collection and at interpreter exit.
         self._stop = weakref.finalize(self, _stop, thread, self._pid, *sockets)
         with ExitStack() as failed:
@@ -98,7 +95,7 @@ class CacheThread:
             for each in *sockets, datagrams:
                 each.setblocking(False)
                 keep_from_children(each.fileno())
-            thread.start()
+            start_native_thread(thread, thread.name)
             self._loop.add_reader(self._miss_socket, readable)
             failed.pop_all()
         services._listeners.append(self._on_change)

@@ -27,9 +27,10 @@ stage_debug() {
     pytest_with_retry debug pytest --slow
 }
 
-# `ci/run full` runs these long stages, each in at most 40 minutes. Two programs have no stage:
-# bench/reports/false_positives.py compares with memberlist under Lifeguard's load and takes hours,
-# and bench/reports/propagation_times.py compares gossip latency with Go's, on an idle machine.
+# `ci/run full` runs these long stages, each in at most 40 minutes. Three programs have no stage:
+# bench/reports/false_positives.py compares with memberlist under Lifeguard's load and takes hours;
+# bench/reports/propagation_times.py compares gossip latency with Go's, on an idle machine; and
+# bench/reports/embedding_times.py measures the latency of a service with a node, also there.
 full=(long_fuzz long_interop long_quiet long_faults long_engine_1 long_engine_2 long_programs
     long_manual long_history long_detection long_swarm long_caches long_jobs long_limits long_soak
     long_owners long_late long_sick_1 long_sick_2 long_members long_mutants long_frameworks

@@ -338,6 +338,22 @@ class Swim:
     def events(self, at_most: int = ...) -> list[CoreEvent]:
         """Removes and returns the oldest events, not more than `at_most`."""
 
+    def want_all(self, _: object = None) -> int:
+        """Skips no event until the next `skip`; returns a version for that call. Takes no lock."""
+
+    @property
+    def wants_all(self) -> bool: ...
+    def skip(self, kinds: dict[str, bool], hosts: Iterable[bytes], version: int) -> None:
+        """Only counts these kinds of events, except about members at `hosts`. A kind with True also
+        counts as an omitted log line. No effect if `want_all` was called again after `version`."""
+
+    def skipped(self) -> list[tuple[str, int, int]]:
+        """Kind, skipped events, and omitted log lines, since the start."""
+
+    def keep_history(self) -> None: ...
+    def history(self, name: bytes) -> list[CoreEvent]:
+        """The last events about a member in trouble. The time in each row is that of its event."""
+
     def commands(self) -> list[StreamCommand]:
         """Removes and returns the pending stream commands: open, write, close."""
 

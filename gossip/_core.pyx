@@ -29,7 +29,6 @@ include "core/wire/lzw.pxi"            # LZW compression, compatible with Go's
 include "core/wire/messages.pxi"       # memberlist's messages and their field tables
 include "core/wire/codec.pxi"          # table-driven message encoding and decoding
 include "core/wire/serf_messages.pxi"  # Serf's messages and their field tables
-include "core/wire/tags.pxi"           # the tags in a member's metadata
 include "core/wire/crc.pxi"            # CRC-32
 include "core/wire/aead.pxi"           # the cipher interface, nonces, replay protection
 include "core/wire/packet.pxi"         # datagram envelopes: parsing and building
@@ -59,6 +58,8 @@ include "core/inspect/serf.pxi"             # Serf's messages as dictionaries
 include "core/inspect/test_wrappers.pxi"    # Python wrappers of data structures, for tests
 
 include "core/swim/event_queue.pxi"         # the queue of events for the driver
+include "core/swim/event_filter.pxi"        # skips the events that nobody wants
+include "core/swim/history.pxi"             # the last events of members in trouble
 include "core/swim/crashes/state.pxi"       # data structures of crash detection
 include "core/swim/address_change/state.pxi"  # data structures of address changes
 include "core/swim/silence/state.pxi"       # data structures of silence detection

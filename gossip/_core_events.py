@@ -51,6 +51,7 @@ ROW_PORT: Final = 2
 ROW_META: Final = 3
 ROW_STATE: Final = 5
 ROW_INCARNATION: Final = 6
+ROW_SINCE: Final = 7
 
 row_address: Callable[[MemberRow], tuple[bytes, int]] = itemgetter(ROW_IP, ROW_PORT)
 

@@ -23,7 +23,6 @@ from gossip._io.key_sources import find_keys
 from gossip._io.seed_functions import as_list
 from gossip._io.thread_local_cache import ConcurrentCache
 from gossip._runtime.diagnostics.config_mismatch import LOOP_STALLED, record_mismatch
-from gossip._runtime.diagnostics.member_history import History
 from gossip._runtime.drivers.asyncio_driver import Driver
 from gossip._runtime.drivers.backend import platform_of
 from gossip._runtime.drivers.layer_interface import PlainLayer, UpperLayer
@@ -145,8 +144,6 @@ class Memberlist:
         except _aead.UnusableError as error:
             raise ConfigError({"aead": str(error)}) from None
         self._event_bus = EventBus(lambda: MembersSnapshot(()), config.event_buffer)
-        self._event_bus.history = History(self.name)
-        self._event_bus.attach(self._event_bus.history)
         self._not_started_message = f"node {config.name} is not started: {parts.start}"
         self._event_bus.idle_reason = self._not_started_message
         self._make_driver = parts.driver
@@ -234,7 +231,6 @@ class Memberlist:
         if fallback is not None and not fallback.has_other_label:
             seeds = (str(fallback.address), *as_list(seeds))
         self._config = replace(self._config, name=name, seeds=seeds)
-        self._event_bus.history.node = name
 
     def _layer(self) -> UpperLayer:
         """Creates the layer between the core and the user; see
@@ -460,7 +456,7 @@ class Memberlist:
 
         The node keeps this history for the last 1,024 affected members, even after they are reaped.
         """
-        return Evidence(self.member(name), self._event_bus.history.of(checked_name(name)))
+        return Evidence(self.member(name), self._require_open().history.of(checked_name(name)))
 
     def problems(self) -> tuple[Problem, ...]:
         """The persistent problems that this node detected within the last hour, such as a
@@ -550,16 +546,14 @@ class Memberlist:
             receive_errors=udp["receive_errors"],
             packets_lost_in_kernel=driver.sockets.lost_in_kernel(),
             receive_buffer=driver.sockets.receive_buffer(),
-            log_lines_suppressed=driver.reporter.suppressed,
+            log_lines_suppressed=driver.interest.log_lines_suppressed(),
             streams_cut_off=driver.streams_cut_off,
             seed_calls=self._joiner.redials if self._joiner is not None else 0,
             loop_lag_seconds=driver.lag_monitor.lag(),
             app_stalls=driver.app_stalls,
             core={key: count for key, count in core.items() if not key.startswith(prefix)},
             serf=driver.layer.stats(),
-            events={
-                kind_of(kind): count for kind, count in self._event_bus.published.copy().items()
-            },
+            events={kind_of(kind): count for kind, count in driver.interest.event_counts().items()},
             driver=driver.kind,
         )
 

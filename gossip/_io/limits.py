@@ -147,10 +147,6 @@ MEMBER_EVENTS_MAX: Final = 1 << 18
 """Maximum membership events and name conflicts queued for one slow consumer before a snapshot
 replaces them. It allows two per member at the default `max_members`."""
 
-HISTORY_FACTS_MAX: Final = 16
-HISTORY_MEMBERS_MAX: Final = 1024
-"""History for `why`: maximum facts per member, and maximum members."""
-
 LATE_SECONDS: Final = 1.0
 """Event loop lag above which a problem is recorded."""
 

@@ -205,6 +205,10 @@ class Channels:
         self._dialer.call_soon(self.links.update_all)
         return channel
 
+    @property
+    def any_open(self) -> bool:
+        return bool(self._open)
+
     def is_open(self, channel: Channel) -> bool:
         return self._open.get(channel.key) is channel
 

@@ -74,7 +74,7 @@ class Links:
         self._changes: dict[str, None] = {}  # the members to update
         self._changed = asyncio.Event()
         self._limit_logged = False
-        layer.on_core_event = self._on_core_event
+        layer.on_core_event, layer.has_links = self._on_core_event, self._is_in_use
         driver.share_port(self)
 
     async def close(self) -> None:
@@ -132,6 +132,11 @@ class Links:
         member = self.driver.layer.member(name)
         return member is None or not (member.silent or member.status == "failed")
 
+    def _is_in_use(self) -> bool:
+        """Whether member events matter. Call `driver.core.want_all` before this becomes true."""
+        connections = self.peers or self._kept or self._callers or self.requests.outbound
+        return bool(connections or self.channels.any_open or self.dialer.unreachable.failures)
+
     def _on_core_event(self, event: CoreEvent) -> None:
         match event:
             case ("lost", _):
@@ -172,6 +177,7 @@ class Links:
         events were lost."""
         if self.driver.closed:
             return
+        self.driver.core.want_all()
         rows = self.driver.core.members()
         needed = [row[ROW_NAME] for row in rows if self._is_needed(row[ROW_NAME], row[ROW_META])]
         names = *map(decode_name, needed), *self.peers, *self.requests.outbound
@@ -230,6 +236,7 @@ class Links:
     def _on_caller_hello(self, connection: Connection) -> None:
         if connection.hello.kept:
             self._callers[connection] = True
+            self.driver.core.want_all()
             self._accept_callers()
         else:
             self._forget_caller(connection)

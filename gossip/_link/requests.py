@@ -67,6 +67,7 @@ class Requests:
             or len(self.outbound) >= limits.REQUEST_CONNECTIONS_MAX
         ):
             return None
+        self._driver.core.want_all()
         view = MemberView.of(self._driver, name)
         if view.live is None:  # an older release may run at its address by now
             return None

@@ -35,7 +35,7 @@ class UnreachableMembers:
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
-        self._failures: dict[str, _Failures] = {}
+        self.failures: dict[str, _Failures] = {}
         self.local_error_at = -math.inf
 
     def dial_failed(self, name: str, address: Address, reason: str) -> None:
@@ -44,7 +44,7 @@ class UnreachableMembers:
         self._record(name, text, inbound=False)
 
     def dial_succeeded(self, name: str) -> None:
-        if name in self._failures and not self._failures[name].inbound:
+        if name in self.failures and not self.failures[name].inbound:
             self.forget(name)
 
     def not_dialed(self, name: str) -> None:
@@ -56,7 +56,7 @@ class UnreachableMembers:
         self._record(name, text, inbound=True)
 
     def forget(self, name: str) -> None:
-        self._failures.pop(name, None)
+        self.failures.pop(name, None)
         self._driver.problems.resolve("tcp", name)
 
     def _record(self, name: str, text: str, *, inbound: bool) -> None:
@@ -65,7 +65,7 @@ class UnreachableMembers:
         if member is None or member.status != Status.ALIVE or member.silent:
             self.forget(name)  # failure detection reports this member
             return
-        failures = self._failures.setdefault(name, _Failures(now, now))
+        failures = self.failures.setdefault(name, _Failures(now, now))
         if now - failures.last > limits.UNREACHED_SECONDS:
             failures.first = now
         failures.last, failures.inbound = now, failures.inbound or inbound

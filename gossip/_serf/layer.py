@@ -16,6 +16,7 @@ from gossip._core import Records, Serf, Swim, is_internal_tag, member_of, member
 from gossip._core_events import (
     ROW_META,
     ROW_NAME,
+    ROW_SINCE,
     ROW_STATE,
     STATES,
     CoreEvent,
@@ -100,7 +101,6 @@ class Layer(ABC, Generic[Q]):
         self.patterns = Patterns()
         self._seed = seed
         self.queries = queries
-        self.flapped = 0
         self.messages_unknown = 0
         self._internal: dict[str, str] = {}
         self._silent: set[str] = set()  # members published as silent; only used with coalescing
@@ -190,6 +190,10 @@ class Layer(ABC, Generic[Q]):
     def members(self) -> list[Member]:
         return members_of(self.serf.members(), tagged=True)
 
+    def last_left(self, count: int) -> list[Member]:
+        left = (row for row in self.serf.members() if row[ROW_STATE] == STATES[Status.LEFT])
+        return members_of(sorted(left, key=lambda row: row[ROW_SINCE])[-count:], tagged=True)
+
     def changed_members(self, since: int) -> tuple[int, set[str] | None]:
         position, names = self.core.changed_members(since)
         return position, None if names is None else {*map(decode_name, names)}
@@ -226,7 +230,7 @@ class Layer(ABC, Generic[Q]):
         counts = dict(self.serf.stats())
         clock, event_clock, query_clock = self.serf.clocks()
         counts |= {"clock": clock, "event_clock": event_clock, "query_clock": query_clock}
-        counts |= {"flapped": self.flapped, "messages_unknown": self.messages_unknown}
+        counts |= {"flapped": counts["flaps"], "messages_unknown": self.messages_unknown}
         counts["patterns_refused"] = self.patterns.refused
         _, counts["coordinates_rejected"], counts["coordinate_resets"] = self.serf.coordinate()
         return counts if self.records is None else counts | self.records.stats()
@@ -251,8 +255,6 @@ class Layer(ABC, Generic[Q]):
             case ("answers", row):
                 self._silent.discard(decode_name(row[ROW_NAME]))
                 return core_event
-            case ("flapped", _):
-                self.flapped += 1
             case ("user_event", ltime, name, payload, coalesce):
                 self.record_time("event-clock", ltime)
                 event = UserEvent(decode_name(name), payload or b"", ltime, coalesce)
@@ -299,8 +301,8 @@ class Layer(ABC, Generic[Q]):
                 if request_id:
                     self.core.answer(request_id, None, self.now())
                     self.pump_soon()
-            case ("learned", _):
-                pass  # only the connections between members need it
+            case ("learned" | "flapped", _):
+                pass  # only the connections between members need the first; the core counts flaps
             case ("state", _, _):
                 pass  # Serf's own push/pull state, which the core has merged
             case ("records",):

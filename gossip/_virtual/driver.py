@@ -107,6 +107,7 @@ class SharedPortProtocol(asyncio.Protocol):
 
 class VirtualDriver(Driver):
     kind = "virtual"
+    skips_events = False  # or the log level and the garbage collector would change a seeded run
 
     def _open(self) -> None:
         self._world = cast(WorldLoop, self.loop)

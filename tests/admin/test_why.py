@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import socket
 import time
-from typing import Any
 
 import pytest
 
@@ -12,9 +11,7 @@ import gossip
 from gossip import Fact
 from gossip._admin.why import explain
 from gossip._core import encode_message
-from gossip._io import limits
 from gossip._runtime.diagnostics import remote_probe
-from gossip._runtime.diagnostics.member_history import History
 from gossip.cli.why import is_healthy, report
 from gossip.rpc import Client, PoolMember, Why
 from tests.support import nodes
@@ -120,37 +117,6 @@ async def test_who_accused_a_member_is_asked_for_its_reasons() -> None:
             (reason,) = (fact for fact in why.facts if fact.kind == "unreached")
             assert (reason.by, why.silent) == ("db-2", ())
             assert reason.detail.startswith("no answer, nor to 1 other; TCP ")
-
-
-def test_probes_without_an_answer_are_told_once_for_each_suspicion() -> None:
-    history = History("web-1")
-    for _ in range(3):
-        history.unreached("db-1", 3, 0, refused=True)
-    history.publish(gossip.MemberRefuted(gossip.Member("db-1", gossip.Address("10.0.0.1", 1))))
-    history.unreached("db-1", 0, 4, refused=False)
-    kinds = [(fact.kind, fact.health) for fact in history.of("db-1")]
-    assert kinds == [("unreached", 0), ("refuted", 0), ("unreached", 4)]
-
-
-def test_the_members_last_in_trouble_are_remembered(monkeypatch) -> None:
-    monkeypatch.setattr(limits, "HISTORY_MEMBERS_MAX", 3)
-    history = History("web-1")
-
-    def tell(kind: Any, name: str, *more: Any) -> None:
-        history.publish(kind(gossip.Member(name, gossip.Address("10.0.0.1", 1)), *more))
-
-    tell(gossip.MemberJoined, "quiet")
-    for number in range(5):
-        tell(gossip.MemberSuspected, f"m{number}", "a")
-    for _ in range(40):
-        tell(gossip.MemberRefuted, "m2")
-    tell(gossip.MemberFailed, "m9", "a", 2, 3.9)
-    assert [bool(history.of(name)) for name in ("quiet", "m0", "m2", "m3", "m4", "m9")] == [
-        *(False, False, True, False, True, True)
-    ]
-    assert len(history.of("m2")) == limits.HISTORY_FACTS_MAX
-    (failed,) = history.of("m9")
-    assert (failed.by, failed.detail) == ("web-1", "nobody refuted in 3.9 s")
 
 
 def why(

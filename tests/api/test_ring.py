@@ -207,11 +207,11 @@ def had_by(members: tuple[Member, ...], key: str) -> str:
 
 def test_a_ring_is_forgotten_with_who_holds_it() -> None:
     node = gossip.Node("a", bind="127.0.0.1:0")
-    before = len(node._event_bus._active())
+    before = len(node._event_bus.listeners())
     rings = [gossip.Ring(node) for _ in range(3)]
-    assert len(node._event_bus._active()) == before + 3
+    assert len(node._event_bus.listeners()) == before + 3
     del rings
-    assert len(node._event_bus._active()) == before
+    assert len(node._event_bus.listeners()) == before
 
 
 def test_a_silent_member_keeps_its_keys_but_another_can_answer_for_it() -> None:

@@ -325,4 +325,4 @@ async def test_a_subscription_that_nobody_holds_is_forgotten() -> None:
     node.hub.subscribe(())
     kept = node.hub.subscribe(())
     gc.collect()
-    assert node.hub._active() == [kept]
+    assert node.hub.listeners() == [kept]

@@ -19,7 +19,6 @@ from contextlib import AsyncExitStack
 from typing import Any
 
 import gossip
-from gossip._io import limits
 from tests.support.nodes import alive, node, stranger
 
 QUICK: dict[str, Any] = {
@@ -129,9 +128,6 @@ async def soak(seconds: float) -> None:
 
 def main() -> None:
     logging.getLogger("gossip").setLevel(logging.CRITICAL)
-    vars(limits)["HISTORY_FACTS_MAX"] = (
-        1  # what is remembered of each member is full after its first visit
-    )
     before = held()["descriptors"]
     asyncio.run(soak(float(sys.argv[1])))
     gc.collect()

@@ -43,7 +43,7 @@ async def call_everything(a: gossip.Memberlist, b: gossip.Memberlist, number: in
     await asyncio.gather(a.ping("b"), b.ping("a"), return_exceptions=True)
     assert a.members()
     assert b.stats().packets_received
-    assert a.member("a") is not None
+    assert a.why("a").member is not None
     assert a.health_score >= 0
     b.set_local_state(os.urandom(50))
     b.set_ack_payload(os.urandom(5))

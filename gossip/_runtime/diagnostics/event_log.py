@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import os
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from gossip._io import limits
 from gossip._runtime.diagnostics.rate_limit import TokenBucket
@@ -47,6 +47,7 @@ class EventLog:
             lambda: TokenBucket(limits.LOG_BURST, limits.LOG_LINES_PER_SECOND)
         )
         self.suppressed = 0
+        self.on_limit: Callable[[], object] = bool  # a kind of line has reached its rate limit
 
     def report(self, event: Event, now: float) -> None:
         """Logs an event about membership or a late loop; other events are not logged."""
@@ -152,6 +153,14 @@ class EventLog:
         facts = member.name, member.address, seconds // 60
         self.write(logging.WARNING, "excused", now, text, *facts)
 
+    def pause(self, kind: str, now: float) -> float:
+        """The seconds until a line of this kind may be logged again."""
+        return self._buckets[kind].pause(now)
+
+    def left_out(self, kind: str, count: int) -> None:
+        """Adds lines that were suppressed elsewhere to the number that the next line reports."""
+        self._buckets[kind].refused += count
+
     def write(self, level: int, kind: str, now: float, text: str, *arguments: object) -> None:
         """Logs a line unless its kind is over the rate limit. The next logged line of that kind
         says how many were suppressed."""
@@ -161,6 +170,8 @@ class EventLog:
         if not bucket.take(now):
             self.suppressed += 1
             return
+        if bucket.pause(now):
+            self.on_limit()
         refused = bucket.take_refused()
         if refused:
             text += " (%d more such lines were left out)"

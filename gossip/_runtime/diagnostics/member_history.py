@@ -1,96 +1,55 @@
-"""A short history of each member that was suspected, failed or left, for `why`. It gets events
-before any subscription does."""
+"""Turns the core's history of a member (core/swim/history.pxi) into the facts that `why` shows."""
 
 from __future__ import annotations
 
 import time
-from collections import OrderedDict
-from typing import Any
+from typing import cast
 
-from gossip._io import limits
-from gossip.events import (
-    Event,
-    MemberFailed,
-    MemberJoined,
-    MemberLeft,
-    MemberReaped,
-    MemberRefuted,
-    MemberSuspected,
-    SuspicionConfirmed,
-)
+from gossip._core import Swim
+from gossip._core_events import ROW_SINCE, CoreEvent, MemberRow, row_address
+from gossip._io import clock
 from gossip.evidence import Fact
+from gossip.members import Address, decode_name, encode_name
 
-_TROUBLE = (MemberSuspected, SuspicionConfirmed, MemberFailed, MemberLeft)
-_AFTERWARDS = (MemberJoined, MemberRefuted, MemberReaped)
+_STEP_SECONDS = 0.1
+"""A smaller change of the wall clock is ignored, so that each call gives a fact the same time."""
 
 
 class History:
-    """An event listener that records facts about unhealthy members. Healthy members cost no
-    memory."""
-
-    def __init__(self, node: str) -> None:
+    def __init__(self, core: Swim, node: str) -> None:
         """node: the name of the node that keeps this history."""
-        self.node = node
-        self._facts: dict[str, tuple[Fact, ...]] = {}  # other threads read it
-        self._order: OrderedDict[str, None] = OrderedDict()  # least recently updated first
+        self._core, self._node, self._wall_ahead = core, node, 0.0
+        core.keep_history()
 
     def of(self, name: str) -> tuple[Fact, ...]:
         """Returns the facts about a member, oldest first. Thread-safe."""
-        return self._facts.get(name, ())
+        ahead = -clock.monotonic() + time.time()
+        if abs(ahead - self._wall_ahead) > _STEP_SECONDS:
+            self._wall_ahead = ahead
+        return tuple(map(self._fact, self._core.history(encode_name(name))))
 
-    def wants(self, kind: type[Any]) -> bool:
-        return issubclass(kind, _TROUBLE + _AFTERWARDS)
-
-    def publish(self, event: Event) -> None:
-        if not isinstance(event, _TROUBLE + _AFTERWARDS):
-            return
-        if isinstance(event, _TROUBLE) or event.member.name in self._facts:
-            self._add(event.member.name, _fact(event, time.time(), self.node))
-
-    def unreached(self, name: str, helpers: int, health: int, *, refused: bool) -> None:
-        """Records a failed probe from this node. Further failures are skipped until the member
-        rejoins or refutes."""
-        for fact in reversed(self._facts.get(name, ())):
-            if fact.kind in ("unreached", "failed", "left"):
-                return
-            if fact.kind in ("joined", "refuted"):
-                break
-        neither = f", nor to {helpers} other{'s' * (helpers > 1)}" if helpers else ""
-        tcp = "refused" if refused else "silent"
-        detail = f"no answer{neither}; TCP {tcp}; own health {health}"
-        self._add(name, Fact(time.time(), "unreached", self.node, detail, health))
-
-    def blocked(self, name: str, detail: str) -> None:
-        """Records that a member is alive, but UDP between it and this node fails."""
-        self._add(name, Fact(time.time(), "blocked", self.node, detail))
-
-    def elsewhere(self, name: str, detail: str) -> None:
-        """Records that a member is alive, but not at its advertised address."""
-        self._add(name, Fact(time.time(), "elsewhere", self.node, detail))
-
-    def _add(self, name: str, fact: Fact) -> None:
-        self._facts[name] = (*self.of(name), fact)[-limits.HISTORY_FACTS_MAX :]
-        self._order[name] = None
-        self._order.move_to_end(name)
-        if len(self._order) > limits.HISTORY_MEMBERS_MAX:
-            del self._facts[self._order.popitem(last=False)[0]]
-
-    def lose(self, count: int) -> None:
-        """Does nothing: the core drops only kinds of events that the history ignores anyway."""
-
-    def close(self) -> None:
-        """Does nothing: the history can still be read."""
-
-
-def _fact(event: Event, now: float, node: str) -> Fact:
-    match event:
-        case MemberSuspected(by=by):
-            return Fact(now, "suspected", by)
-        case SuspicionConfirmed(by=by):
-            return Fact(now, "confirmed", by)
-        case MemberFailed(suspect_for=seconds) if seconds:
-            return Fact(now, "failed", node, f"nobody refuted in {seconds:.1f} s")
-        case MemberFailed(by=by):
-            return Fact(now, "failed", by, "announced")
-        case _:
-            return Fact(now, type(event).__name__.removeprefix("Member").lower())
+    def _fact(self, event: CoreEvent) -> Fact:
+        kind, row = cast("tuple[str, MemberRow]", event[:2])
+        at = row[ROW_SINCE] / 1e9 + self._wall_ahead
+        match event:
+            case ("suspected" | "confirmed", _, by):
+                return Fact(at, kind, decode_name(by))
+            case ("failed", _, by, _, suspect_ns, _):
+                if not suspect_ns:
+                    return Fact(at, "failed", decode_name(by), "announced")
+                return Fact(at, "failed", self._node, f"nobody refuted in {suspect_ns / 1e9:.1f} s")
+            case ("unreached", _, helpers, health, refused):
+                neither = f", nor to {helpers} other{'s' * (helpers > 1)}" if helpers else ""
+                tcp = "refused" if refused else "silent"
+                detail = f"no answer{neither}; TCP {tcp}; own health {health}"
+                return Fact(at, "unreached", self._node, detail, health)
+            case ("udp_fails", _, _, tcp_works):
+                ways = "TCP works" if tcp_works else "others reach it"
+                return Fact(at, "blocked", self._node, f"UDP between them fails, while {ways}")
+            case ("elsewhere", _, ip):
+                address = Address.from_bytes(*row_address(row))
+                source = Address.from_bytes(ip, 0).host
+                detail = f"it does not answer at {address}, and its packets come from {source}"
+                return Fact(at, "elsewhere", self._node, detail)
+            case _:
+                return Fact(at, kind)

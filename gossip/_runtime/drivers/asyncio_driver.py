@@ -35,8 +35,10 @@ from gossip._runtime import signal_reentrancy
 from gossip._runtime.diagnostics.blocked_udp import BlockedUdp
 from gossip._runtime.diagnostics.config_mismatch import MismatchLog
 from gossip._runtime.diagnostics.event_log import EventLog, format_names
+from gossip._runtime.diagnostics.member_history import History
 from gossip._runtime.diagnostics.problems import Problems
 from gossip._runtime.drivers.accept_member import Admission
+from gossip._runtime.drivers.event_interest import EventInterest
 from gossip._runtime.drivers.layer_interface import UpperLayer
 from gossip._runtime.drivers.loop_lag import LoopLagMonitor
 from gossip._runtime.drivers.pending_calls import PendingCalls
@@ -79,6 +81,7 @@ class Driver:
     """
 
     kind = "asyncio"
+    skips_events = True
     admission_class: type[Admission] = Admission
 
     def __init__(
@@ -107,6 +110,8 @@ class Driver:
         self.hub = hub
         hub.snapshot = self.snapshot
         self.reporter = EventLog(name)
+        self.history = History(self.core, name)
+        self.interest = EventInterest(self, layer, enabled=self.skips_events)
         self.problems = Problems()
         self.tasks = Tasks(self.loop, partial(self.problems.note, "task", ""))
         self._mismatch_log = MismatchLog(self.reporter, self.problems)
@@ -519,6 +524,7 @@ class Driver:
 
     def _on_beat(self, late: float) -> None:
         self.layer.follow_clock()
+        self.interest.on_beat()
         if late > limits.LATE_SECONDS:
             text = f"the process or its event loop stalled for {late:.1f} s"
             self.problems.note("late", "", text)
@@ -537,6 +543,7 @@ class Driver:
             match event:
                 case ("joined", row) if row[ROW_NAME] != encode_name(self.name):
                     self.joined = True
+                    self.core.want_all()  # asks for a review
                     self.publish(PoolJoined(self.layer.member_of(row)))
         unhandled = self.layer.handle_event(event)
         match unhandled:
@@ -557,12 +564,8 @@ class Driver:
                 member = self.layer.member_of(row)
                 report_udp = partial(self._report_udp, member, error, tcp=tcp)
                 self.advertise_address.udp_fails(member, report_udp)
-                ways = "TCP works" if tcp else "others reach it"
-                self.hub.history.blocked(member.name, f"UDP between them fails, while {ways}")
-            case ("unreached", row, helpers, health, refused):
-                self.hub.history.unreached(
-                    decode_name(row[ROW_NAME]), helpers, health, refused=refused
-                )
+            case ("unreached", *_):
+                pass  # only the history needs it
             case ("elsewhere", row, ip):
                 source = Address.from_bytes(ip, row[ROW_PORT]).host
                 self.advertise_address.report_wrong_address(self.layer.member_of(row), source)
@@ -621,6 +624,7 @@ class Driver:
             self.problems.note("name", name, f"{first} and {event.address} both have this name")
         self.advertise_address.handle_event(event)
         self.hub.publish(event)
+        self.interest.on_published()
 
     def _on_exhausted(self, reason: str) -> None:
         self._mismatch_log.report_exhaustion(reason, clock.monotonic())

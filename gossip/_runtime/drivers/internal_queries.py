@@ -105,7 +105,7 @@ class InternalQueries:
             return
         member = self._layer.member(call_back) if call_back else None
         dial_result = "" if member is None else await probe_tcp(member.address)
-        facts = self._driver.hub.history.of(about)
+        facts = self._driver.history.of(about)
         answer = why_query.encode_response(time.time(), dial_result, facts, self._layer.name)
         self._respond(handle, answer)
 

@@ -15,6 +15,7 @@ from gossip._core import Swim, member_of, members_of
 from gossip._core_events import CoreEvent, MemberlistEvent, MemberRow, without_serf
 from gossip._io.tasks import Tasks
 from gossip._runtime.diagnostics.event_log import EventLog
+from gossip._runtime.diagnostics.member_history import History
 from gossip._runtime.diagnostics.problems import Problems
 from gossip._runtime.handles.subscriptions import EventBus
 from gossip._runtime.requests.unanswered import Unanswered
@@ -33,6 +34,7 @@ class DriverInterface(Protocol):
     joined: bool
     loop: asyncio.AbstractEventLoop
     core: Swim
+    history: History
     address: Address
     keyring: Keyring
     hub: EventBus
@@ -81,6 +83,9 @@ class UpperLayer(Protocol):
     def follow_clock(self) -> object:
         """Called at each beat of the loop, which also follows each step of the wall clock."""
 
+    def needs(self, kind: str) -> bool:
+        """Whether the layer itself needs the core's events of this kind; see event_interest.py."""
+
     def handle_event(self, event: CoreEvent) -> MemberlistEvent | None:
         """Handles a core event. Returns the event if the driver must handle it too, else None."""
 
@@ -128,6 +133,9 @@ class PlainLayer:
 
     def follow_clock(self) -> None:
         pass
+
+    def needs(self, kind: str) -> bool:
+        return False
 
     def handle_event(self, event: CoreEvent) -> MemberlistEvent | None:
         return without_serf(event)

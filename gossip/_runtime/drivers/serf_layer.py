@@ -11,7 +11,6 @@ import logging
 import os
 import sys
 import time
-from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
@@ -96,6 +95,7 @@ class SerfLayer(Layer[Query]):
         self.unanswered_queries = Unanswered()
         self.topic_counts: dict[str, int] = {}
         self.on_core_event: Callable[[CoreEvent], None] = lambda _: None  # before any coalescing
+        self.has_links: Callable[[], bool] = bool  # whether `on_core_event` needs member events
         # A weak reference, so that a node that its program has dropped is freed at once.
         self.describe_node: Callable[[], _Describe | None] = lambda: None
         self.state: State | None = None
@@ -119,7 +119,6 @@ class SerfLayer(Layer[Query]):
         self._replayed = SnapshotContents()
         self._remembers_others = False  # whether the snapshot lists other members
         self.comes_back = False  # if true, a leave is not recorded in the snapshot
-        self._leaves: deque[tuple[float, str]] = deque(maxlen=limits.DIRECT_LEAVE_MAX)
 
     def attach(self, host: DriverInterface) -> None:
         """Called when the core has been created, before it runs."""
@@ -232,6 +231,14 @@ class SerfLayer(Layer[Query]):
             if file is not None:
                 file.abandon()
 
+    def needs(self, kind: str) -> bool:
+        config = self.config
+        if self.snapshot_writer is not None:
+            return True
+        if kind == "user_event":  # only the coalescer knows how many events it would publish
+            return bool(config.user_coalesce_period)
+        return bool(config.coalesce_period or config.topics or self.has_links())
+
     def handle_event(self, event: CoreEvent) -> MemberlistEvent | None:
         if event[EVENT_KIND] != "message":
             self.on_core_event(event)
@@ -319,8 +326,6 @@ class SerfLayer(Layer[Query]):
     # The snapshot.
 
     def record_event(self, event: Event) -> None:
-        if isinstance(event, MemberLeft):
-            self._leaves.append((clock.monotonic(), event.member.name))
         if self.snapshot_writer is None:
             return
         match event:
@@ -424,10 +429,8 @@ class SerfLayer(Layer[Query]):
         """The members that left so recently that they may still be running."""
         config = self.config
         since = clock.monotonic() - config.broadcast_timeout - config.leave_propagate_delay
-        members = (self.member(name) for at, name in self._leaves if at > since)
-        return [
-            each for each in members if each and each.status == "left" and each.name != self.name
-        ]
+        last = self.last_left(limits.DIRECT_LEAVE_MAX)
+        return [each for each in last if each.since > since and each.name != self.name]
 
     def _cancel(self, number: int) -> None:
         if not self._driver.closed:

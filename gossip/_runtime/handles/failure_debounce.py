@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import weakref
 from collections.abc import Callable
-from typing import Any, Protocol
+from typing import Any, Protocol, get_args
 
 from gossip.events import (
     Event,
@@ -20,6 +20,10 @@ from gossip.events import (
     MemberUpdated,
 )
 from gossip.members import Member
+
+_Gone = MemberFailed | MemberLeft | MemberReaped
+_Related = _Gone | MemberJoined | MemberUpdated | MemberRefuted | MemberSilent | MemberAnswers
+"""Whether a debouncer forwards one of these events depends on the others."""
 
 
 class Listener(Protocol):
@@ -46,7 +50,8 @@ class FailureDebouncer:
 
     def wants(self, kind: type[Any]) -> bool:
         listener = self._listener()
-        return listener is not None and listener.wants(kind)
+        kinds = get_args(_Related) if issubclass(kind, _Related) else (kind,)
+        return listener is not None and any(map(listener.wants, kinds))
 
     def publish(self, event: Event) -> None:
         match event:
@@ -99,7 +104,7 @@ class FailureDebouncer:
     def _forward(self, event: Event) -> None:
         if isinstance(event, MemberSilent):
             self._silent.add(event.member.name)
-        elif isinstance(event, MemberAnswers | MemberFailed | MemberLeft | MemberReaped):
+        elif isinstance(event, MemberAnswers | _Gone):
             self._silent.discard(event.member.name)
         listener = self._listener()
         if listener is not None:

@@ -181,7 +181,7 @@ class MemberTracker:
     # Callbacks from the event bus.
 
     def wants(self, kind: type[Any]) -> bool:
-        return False
+        return bool(kind.__match_args__[0] == "member")  # all events about a member
 
     def publish(self, event: Event) -> None:
         match event:

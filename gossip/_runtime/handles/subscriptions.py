@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
 from gossip._io import limits
 from gossip._io.timeouts import stall_tolerant_timeout
-from gossip._runtime.diagnostics.member_history import History
 from gossip._runtime.handles.failure_debounce import FailureDebouncer, Listener
 from gossip.errors import StateError, TimeoutExpired
 from gossip.events import (
@@ -77,7 +76,6 @@ class Subscription(Generic[E]):
         self._messages: deque[_Droppable] = deque()
         self._message_bytes = 0
         self._messages_removed = 0  # messages read or dropped so far
-        self._begin()
         self._lost = 0
         self._snapshot_due = False
         self._closed = False
@@ -275,15 +273,15 @@ class EventBus:
         loop: the node's loop, set at its start. It need not be running when events are published.
         snapshot: returns the current members; the driver replaces it with its own function.
         published: event counts by type.
-        history: the member history that `why` reports; the node creates it.
+        on_attach: called for each new listener, before that takes its snapshot.
         idle_reason: why no events can arrive. It is logged once if a reader waits anyway.
     """
 
     loop: asyncio.AbstractEventLoop
-    history: History
 
     def __init__(self, snapshot: Callable[[], MembersSnapshot], limit: int) -> None:
         self.snapshot = snapshot
+        self.on_attach: Callable[[], object] = bool
         self.idle_reason: str | None = None
         self._hinted = False
         self._limit = limit
@@ -302,6 +300,7 @@ class EventBus:
         if grace:
             subscription._grace = FailureDebouncer(lambda: self.loop, subscription, grace)
         self.attach(subscription._grace or subscription)
+        subscription._begin()
         return subscription
 
     def attach(self, listener: Listener) -> None:
@@ -314,12 +313,13 @@ class EventBus:
 
         self._subscriptions[key] = weakref.ref(listener, forgotten)
         self._subscribers = {}
+        self.on_attach()
 
     def subscribers(self, kind: type[Any]) -> list[Listener]:
         """The listeners that subscribe to this event type."""
         cache = self._subscribers
         if kind not in cache:
-            cache[kind] = [weakref.ref(each) for each in self._active() if each.wants(kind)]
+            cache[kind] = [weakref.ref(each) for each in self.listeners() if each.wants(kind)]
         return [each for ref in cache[kind] if (each := ref()) is not None]
 
     def wants(self, kind: type[Any]) -> bool:
@@ -337,17 +337,17 @@ class EventBus:
 
     def forward(self, event: Event, listeners: list[Listener] | None = None) -> None:
         """Like `publish`, but does not count the event."""
-        for subscription in self._active() if listeners is None else listeners:
+        for subscription in self.listeners() if listeners is None else listeners:
             subscription.publish(event)
 
     def lose(self, count: int, kind: type[Any] = object) -> None:
         """Reports dropped events to the listeners of `kind`; by default to all."""
-        for subscription in self._active():
+        for subscription in self.listeners():
             if kind is object or subscription.wants(kind):
                 subscription.lose(count)
 
     def close(self) -> None:
-        for subscription in self._active():
+        for subscription in self.listeners():
             subscription.close()
 
     def hint(self) -> None:
@@ -357,5 +357,5 @@ class EventBus:
             self._hinted = True
             _log.warning("a program waits for events, but %s", self.idle_reason)
 
-    def _active(self) -> list[Listener]:
+    def listeners(self) -> list[Listener]:
         return [each for ref in list(self._subscriptions.values()) if (each := ref()) is not None]

@@ -14,7 +14,6 @@ from gossip._core_events import ROW_INCARNATION, packed
 from gossip._io import addresses, clock, limits
 from gossip._runtime.diagnostics.event_log import EventLog
 from gossip._runtime.diagnostics.problems import Problems
-from gossip._runtime.handles.subscriptions import EventBus
 from gossip.config import Config
 from gossip.events import Event, MemberJoined, MemberRefuted
 from gossip.members import Address, Member, encode_name
@@ -29,7 +28,6 @@ class Node(Protocol):
     loop: asyncio.AbstractEventLoop
     address: Address
     core: Swim
-    hub: EventBus
     reporter: EventLog
     problems: Problems
 
@@ -120,8 +118,6 @@ class AdvertiseAddress:
     def report_wrong_address(self, member: Member, source: str) -> None:
         """Reports a member that is unreachable at its advertised address, but pings this node from
         another."""
-        detail = f"it does not answer at {member.address}, and its packets come from {source}"
-        self._node.hub.history.elsewhere(member.name, detail)
         text = (
             f"{member.name} does not answer at {member.address}, its advertised address; its "
             f"packets come from {source}: set `advertise` on that node to an address that the "

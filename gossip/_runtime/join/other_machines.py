@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Set
+from collections.abc import Callable, Iterable, Set
 from contextlib import suppress
 from typing import Any
 
@@ -20,6 +20,7 @@ class OtherMachines:
 
     Attributes:
         reached: whether a member or a seed on another machine has responded since the start.
+        watch: is given the hosts whose events are needed, whenever the needs change.
     """
 
     def __init__(
@@ -27,6 +28,7 @@ class OtherMachines:
     ) -> None:
         self._local_hosts, self._problems, self._on_reached = local_hosts, problems, on_reached
         self.reached = False
+        self.watch: Callable[[Iterable[str]], object] = bool
         self._seed_hosts: Set[str] = frozenset()
         self._seed_ended = asyncio.Event()
 
@@ -44,6 +46,7 @@ class OtherMachines:
         If so, records the problem."""
         contacts = [contact for seed in report.seeds for contact in seed.contacts]
         self._seed_hosts = {each.address.host for each in contacts} or self._seed_hosts
+        self.watch(self._seed_hosts)
         for contact in contacts:
             if contact.reached:
                 self._heard_from(contact.address.host)
@@ -71,13 +74,14 @@ class OtherMachines:
     def _heard_from(self, host: str) -> None:
         if not self.reached and not self.is_here(host):
             self.reached = True
+            self.watch(self._seed_hosts)
             self._problems.resolve("seeds", "")
             self._on_reached()
 
     # The `Listener` interface.
 
     def wants(self, kind: type[Any]) -> bool:
-        return issubclass(kind, MemberJoined | MemberLeft | MemberFailed)
+        return kind is MemberJoined and not self.reached
 
     def publish(self, event: Event) -> None:
         if isinstance(event, MemberJoined):

@@ -47,6 +47,7 @@ class RetryJoin:
         seeds, local = as_list(config.seeds), LocalJoin(machine, joiner, driver)
         on_reached = partial(machine.mark_informed, driver)
         machines = OtherMachines(joiner.local_hosts, driver.problems, on_reached)
+        machines.watch = driver.interest.watch
         driver.hub.attach(machines)
         self._local, self._machines = local, machines
         if fallback is not None:

@@ -161,6 +161,9 @@ cdef enum:
     EVENTS_MAX = 1 << 18             # pending member events; the same limit for user messages
     EVENT_BYTES_MAX = 1 << 26        # payload bytes of pending events; the same for user messages
     EVENTS_ORDERED_MAX = 256         # pending user events that are sorted by Lamport time
+    EVENTS_SKIPPED_MAX = 2048        # pending events that one call drops as no longer wanted
+    HISTORY_MEMBERS_MAX = 1024       # members whose history is kept for `why`
+    HISTORY_FACTS_MAX = 16           # events in the history of one member
     OUT_PACKETS_MAX = 512            # datagrams of one out batch
     OUT_BYTES_MAX = 1 << 20
 

@@ -178,6 +178,7 @@ cdef void free_swim(swim_t* s) noexcept:
         buffer_free(&command.bytes)
     free(s.commands.ring)
     events_free(&s.events, s.identities)
+    histories_free(s.histories, s.identities)
     for i in range(<uint32_t>QUEUES):
         queue_free(&s.queues[i])
     suspicions_free(&s.suspicions)

@@ -25,6 +25,7 @@ from gossip.members import MEMBER_SLOTS, Address, EncodedTags, Member, Status
 # counts as alive.
 cdef object _STATUSES = (Status.ALIVE, Status.SUSPECT, Status.FAILED, Status.LEFT, Status.ALIVE,
                          Status.ALIVE, Status.LEAVING)
+cdef tuple _OCTETS = tuple(map(str, range(256)))
 cdef dict _NO_TAGS = {}
 cdef object new_tuple = getattr(tuple, "__new__")
 cdef object slot_type = type(MEMBER_SLOTS[0])
@@ -42,31 +43,16 @@ cdef object shared_tags = lru_cache(maxsize=256)(_meta_and_tags)
 cdef object shared_tuple = lru_cache(maxsize=16)(tuple)
 
 
-cdef object address_object(bytes ip, port):
-    """Like `Address.from_bytes`, and faster for IPv4."""
-    cdef slice_t octets = view_of(ip)
-    cdef uint8_t[16] text
-    cdef writer_t writer = writer_of(text, 16)
-    cdef uint8_t i, octet
-    if octets.len != 4:
-        return Address.from_bytes(ip, port)
-    for i in range(4):
-        octet = slice_at(octets, i)
-        if octet >= 100:
-            writer_u8(&writer, c'0' + octet // 100)
-        if octet >= 10:
-            writer_u8(&writer, c'0' + octet // 10 % 10)
-        writer_u8(&writer, c'0' + octet % 10)
-        writer_u8(&writer, c'.')
-    return new_tuple(Address, (name_text(slice_of(text, writer_len(&writer) - 1)), port))
-
-
 cpdef object member_of(tuple row, bint tagged=False):
     """The collector does not track the result, which is immutable and so in no cycle."""
     cdef Py_ssize_t i
+    cdef uint8_t each
     name, ip, port, meta, versions, state, incarnation, since_ns = row[:8]
     meta, tags = shared_tags(meta) if tagged else (meta, _NO_TAGS)
-    address = address_object(<bytes?>ip, port)
+    if len(ip) == 4:            # faster than `from_bytes`
+        address = new_tuple(Address, (".".join([_OCTETS[each] for each in <bytes?>ip]), port))
+    else:
+        address = Address.from_bytes(ip, port)
     # The row's further items, from `silent` on, are the further fields of `Member`.
     values = (name_text(view_of(<bytes?>name)), address, meta, _STATUSES[state], incarnation,
               shared_tuple(versions), since_ns / 1e9, tags) + row[8:]

@@ -273,12 +273,19 @@ cdef class Swim:
         return events
 
     cdef uint32_t _pop_events(self, list events, uint32_t at_most) except? 0:
-        """Moves up to `at_most` events from the core to `events`. Returns their number."""
+        """Moves up to `at_most` events from the core to `events`. Returns their number. Drops
+        those that were queued before the filter was narrowed."""
         cdef event_t[EVENTS_AT_ONCE] taken
-        cdef uint32_t count = 0, i
+        cdef uint32_t count = 0, skipped = 0, i
         cdef swim_t* s = self._acquire()
-        while count < at_most and events_pop(&s.events, &taken[count]):
-            count += 1
+        while (count < at_most and skipped < EVENTS_SKIPPED_MAX
+               and events_pop(&s.events, &taken[count])):
+            if is_skipped(&s.skipping, &s.address, &taken[count],
+                          slice_of(taken[count].data, taken[count].size)):
+                event_release(&taken[count], s.identities)
+                skipped += 1
+            else:
+                count += 1
         self._release()
         try:
             for i in range(count):
@@ -289,6 +296,55 @@ cdef class Swim:
                 event_release(&taken[i], s.identities)
             self._release()
         return count
+
+    def want_all(self, _=None):
+        return gossip_raise(&self.swim.skipping.version)
+
+    @property
+    def wants_all(self):
+        return gossip_read(&self.swim.skipping.version) != self.swim.skipping.filter.version
+
+    def skip(self, dict kinds, hosts, uint64_t version):
+        cdef event_filter_t made
+        cdef uint64_t host
+        memset(&made, 0, sizeof(made))
+        made.version = version
+        for kind, omits_line in kinds.items():
+            made.skips[_SKIPPED_NAMES.index(kind)] = 2 if omits_line else 1
+        for ip in hosts:
+            host = hash_bytes(0, view_of(ip).ptr, len(ip))
+            made.hosts[host % 64] |= <uint64_t>1 << (host >> 58)
+        self._acquire().skipping.filter = made
+        self._release()
+
+    def skipped(self):
+        cdef skipping_t* skipping = &self._acquire().skipping
+        cdef uint64_t[EVENT_RESTARTED + 1] events = skipping.events, lines = skipping.lines
+        self._release()
+        return [each for each in zip(_SKIPPED_NAMES, events, lines) if each[1]]
+
+    def keep_history(self):
+        cdef swim_t* s = self._acquire()
+        if s.histories == NULL:
+            s.histories = <histories_t*>calloc(1, sizeof(histories_t))
+        self._release()
+        if s.histories == NULL:
+            raise MemoryError()
+
+    def history(self, bytes name not None):
+        cdef events_t found
+        cdef slice_t name_ = view_of(name)
+        memset(&found, 0, sizeof(found))
+        cdef swim_t* s = self._acquire()
+        histories_copy(s.histories, table_hash(&s.table, name_), &found)
+        self._release()
+        try:
+            if found.lost:
+                raise MemoryError()
+            return [event_tuple(events_peek(&found, at)) for at in range(found.count)]
+        finally:
+            events_free(&found, self._acquire().identities)
+            self._release()
 
     @property
     def waiting(self):

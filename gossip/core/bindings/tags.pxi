@@ -41,7 +41,7 @@ cdef str read_tag_text(cursor_t* c):
 
 cpdef bint is_internal_tag(tag, text) except -1:
     return (tag == "gossip.ch" or (tag == "gs" and text == "1")
-            or (len(text) >= ENGINE_TAG_BYTES and match_engine(text) is not None))
+            or (len(text) >= 20 and match_engine(text) is not None))   # the length saves time
 
 
 cpdef dict decode_tags(meta, bint internal=False):
@@ -49,9 +49,12 @@ cpdef dict decode_tags(meta, bint internal=False):
     cdef cursor_t c = cursor_of(view_of(data))
     cdef uint64_t count = 0
     cdef dict tags = {}
-    if not tags_begin(&c, &count):
+    cdef uint8_t magic = 0
+    if not cursor_u8(&c, &magic) or magic != TAGS_MAGIC:
         text = name_text(view_of(data))
         return {"role": text} if is_internal_tag("role", text) == internal else tags
+    if not msgpack_map(&c, &count):
+        return tags
     for _ in range(count):
         if (tag := read_tag_text(&c)) is None or (text := read_tag_text(&c)) is None:
             break

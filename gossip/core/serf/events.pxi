@@ -70,7 +70,7 @@ cdef bint serf_accept_event(swim_t* s, const user_event_t* event) noexcept nogil
 cdef void serf_emit_user_event(swim_t* s, uint64_t ltime, slice_t body) noexcept nogil:
     cdef event_t told = event_of(EVENT_USER_EVENT)
     told.fields.user.ltime = ltime
-    events_push(&s.events, &told, body)
+    emit_if_wanted(s, &told, body)
 
 
 cdef void serf_handle_event(swim_t* s, slice_t message) noexcept nogil:

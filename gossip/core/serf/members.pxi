@@ -37,7 +37,7 @@ cdef void serf_emit_with_status(swim_t* s, event_t* event, const serf_member_t* 
                        slice_t data) noexcept nogil:
     """Emit memberlist's event, with the member's Serf status added."""
     event.status = member.status
-    events_push(&s.events, event, data)
+    emit_if_wanted(s, event, data)
     if serf_of(s).told != NULL:
         serf_of(s).told(s, event.kind, member)
 

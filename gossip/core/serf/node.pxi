@@ -222,6 +222,6 @@ cdef void serf_emit_member_event(swim_t* s, uint8_t kind,
     event.incarnation = seen.incarnation
     event.since_ns = seen.state_change_ns
     event.identity = member.identity
-    events_push(&s.events, &event, slice_nil())
+    emit_if_wanted(s, &event, slice_nil())
     if serf_of(s).told != NULL:
         serf_of(s).told(s, kind, member)

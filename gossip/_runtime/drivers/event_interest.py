@@ -1,0 +1,111 @@
+"""Tells the core which events somebody wants. The core only counts the others, and wakes nobody.
+
+Whoever needs more events calls `Swim.want_all`, from any thread, *before* it reads the member
+table. The core then queues everything until the next review, which narrows the filter again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import weakref
+from collections import Counter
+from collections.abc import Iterable
+from logging import INFO, NOTSET, WARNING
+
+from gossip import events
+from gossip._core_events import packed
+from gossip._io import clock
+from gossip._runtime.drivers.layer_interface import DriverInterface, UpperLayer
+from gossip.members import Address
+
+_log = logging.getLogger("gossip")
+
+_KINDS: dict[str, tuple[type[events.Event] | None, int]] = {
+    "joined": (events.MemberJoined, INFO),
+    "silent": (events.MemberSilent, INFO),
+    "answers": (events.MemberAnswers, INFO),
+    "suspected": (events.MemberSuspected, INFO),
+    "confirmed": (events.SuspicionConfirmed, NOTSET),
+    "refuted": (events.MemberRefuted, INFO),
+    "failed": (events.MemberFailed, WARNING),
+    "restarted": (events.MemberFailed, WARNING),
+    "left": (events.MemberLeft, INFO),
+    "reaped": (events.MemberReaped, NOTSET),
+    "user_event": (events.UserEvent, NOTSET),
+    **dict.fromkeys(("learned", "flapped", "unreached"), (None, NOTSET)),
+}
+"""The kinds that the core may skip: the public event, and the level of its line in `EventLog`.
+"updated" is missing because only Python knows whether users see an update, and so count it."""
+
+
+class EventInterest:
+    """Sets the event filter of one node, and adds what it has skipped to the node's counts."""
+
+    def __init__(self, driver: DriverInterface, layer: UpperLayer, *, enabled: bool) -> None:
+        self._driver, self._layer, self._core, self._enabled = driver, layer, driver.core, enabled
+        self._hosts: list[bytes] = []
+        self._unlogged: Counter[str] = Counter()  # as far as the log knows
+        self._has_published = self._log_was_disabled = False
+        self._timer: asyncio.TimerHandle | None = None
+        driver.hub.on_attach = driver.reporter.on_limit = self._core.want_all
+        self._core.want_all()
+
+    def watch(self, hosts: Iterable[str]) -> None:
+        """From now on, no event is skipped about a member at one of these IP addresses."""
+        self._hosts = [packed(Address(host, 0)) for host in hosts]
+        self._core.want_all()
+
+    def on_published(self) -> None:
+        self._has_published = True
+        if self._core.wants_all:
+            self._review()
+
+    def on_beat(self) -> None:
+        """Notices listeners that have gone. That matters only while events arrive."""
+        if self._has_published or _log.disabled != self._log_was_disabled:
+            self._review()
+
+    def event_counts(self) -> Counter[type[events.Event]]:
+        counts = self._driver.hub.published.copy()
+        for kind, skipped, _ in self._core.skipped():
+            if (public := _KINDS[kind][0]) is not None:
+                counts[public] += skipped
+        return counts
+
+    def log_lines_suppressed(self) -> int:
+        return self._driver.reporter.suppressed + sum(each for *_, each in self._core.skipped())
+
+    def _review(self) -> None:
+        driver, now = self._driver, clock.monotonic()
+        if driver.closed or not self._enabled:
+            return
+        version = self._core.want_all()
+        self._has_published, self._log_was_disabled = False, _log.disabled
+        # `logging` has no hook for a changed level, but it clears this cache on each change.
+        token = vars(_log).get("_cache", {}).setdefault("", set())
+        self._level_watch = weakref.ref(token, self._core.want_all)
+        for kind, _, unlogged in self._core.skipped():
+            driver.reporter.left_out(kind, unlogged - self._unlogged[kind])
+            self._unlogged[kind] = unlogged
+        pauses = {
+            kind: driver.reporter.pause(kind, now) if _log.isEnabledFor(_KINDS[kind][1]) else None
+            for kind in self._unwanted()
+        }
+        skips = {kind: pause is not None for kind, pause in pauses.items() if pause != 0}
+        self._core.skip(skips, self._hosts, version)
+        if self._timer is not None:
+            self._timer.cancel()
+        if pause := min(filter(None, pauses.values()), default=0):
+            self._timer = driver.loop.call_later(pause, self._review)
+
+    def _unwanted(self) -> list[str]:
+        """The kinds that at most the log wants."""
+        listeners = self._driver.hub.listeners()
+        return [
+            kind
+            for kind, (public, _) in _KINDS.items()
+            if (kind != "joined" or self._driver.joined)  # `PoolJoined` follows from the first
+            and not (public and any(each.wants(public) for each in listeners))
+            and not self._layer.needs(kind)
+        ]

@@ -1,0 +1,42 @@
+# event_filter.pxi: skips the events that nobody wants. _runtime/drivers/event_interest.py sets it.
+
+cdef extern from *:
+    """
+    #define gossip_raise(at) __atomic_add_fetch((at), 1, __ATOMIC_SEQ_CST)
+    """
+    uint64_t gossip_raise(uint64_t* at) noexcept nogil
+
+cdef enum:
+    EVENT_RESTARTED = EVENT_KINDS   # a failure by a restart, which the log limits separately
+
+cdef struct event_filter_t:
+    uint64_t version                # the filter applies while that of `skipping_t` is the same
+    uint8_t[EVENT_RESTARTED + 1] skips      # 0: no; 1: yes; 2: yes, and the log omits a line
+    uint64_t[64] hosts              # a Bloom filter of the IP addresses whose events are wanted
+
+cdef struct skipping_t:
+    event_filter_t filter
+    uint64_t version                # any thread may raise it, without the lock
+    uint64_t[EVENT_RESTARTED + 1] events, lines     # how many were skipped
+
+
+cdef inline bint is_skipped(skipping_t* self, const addr_t* own, const event_t* event,
+                            slice_t data) noexcept nogil:
+    """Whether nobody wants the event; if so, counts it. An event about the address `own` is wanted:
+    it is about this node, or about another that advertises the same address."""
+    cdef int kind = event.kind
+    cdef addr_t address, here
+    cdef uint64_t host
+    if kind == EVENT_FAILED and slice_equal(data, identity_name(event.identity)):
+        kind = EVENT_RESTARTED
+    if not self.filter.skips[kind] or self.filter.version != gossip_read(&self.version):
+        return False
+    if event.identity != NULL:
+        identity_addr_t(event.identity, &address)
+        here = addr_unmapped(own)
+        host = hash_bytes(0, address.ip, address.len)
+        if addr_equal(&address, &here) or self.filter.hosts[host % 64] >> (host >> 58) & 1:
+            return False
+    self.events[kind] += 1
+    self.lines[kind] += self.filter.skips[kind] == 2
+    return True

@@ -20,6 +20,7 @@ PAGE = "gossip/servers/http/ui/"
 NEEDED = (
     "gossip/_core.abi3.so",
     "gossip/_native/evp.abi3.so",
+    "gossip/_native/calls.abi3.so",
     "gossip/_core.pyi",
     "gossip/py.typed",
     "gossip/__init__.py",

@@ -30,6 +30,7 @@ class LoopCall(Generic[T]):
     """One call. Its work gets a copy of the caller's context, and must enforce its own timeout."""
 
     done = abandoned = False
+    on_cancel: Callable[[], object] | None = None  # for work that has no task
     _task: asyncio.Task[None] | None = None
     _value: T | None = None
     _error: BaseException | None = None
@@ -60,6 +61,8 @@ class LoopCall(Generic[T]):
         self._task = None
 
     def _cancel(self) -> None:
+        if self.on_cancel is not None:
+            self.on_cancel()
         if self._task is not None:
             # After its first step, as on the caller's own loop: a cache's drop must begin.
             self._loop.call_soon(self._task.cancel)

@@ -66,6 +66,18 @@ def spawn(
     return task
 
 
+def starter(
+    loop: asyncio.AbstractEventLoop,
+) -> Callable[[Coroutine[Any, Any, Any]], asyncio.Task[Any]]:
+    """Returns a cheaper `spawn`, whose tasks must call `report_outcome` before they raise."""
+    return loop.create_task if _EAGER_FACTORY is None else partial(_create_task, loop)
+
+
+def report_outcome(task: asyncio.Task[Any]) -> None:
+    task.remove_done_callback(_report_unowned)  # once is enough
+    task.add_done_callback(_report_unowned)
+
+
 def forget_outcome(task: asyncio.Task[Any] | None) -> None:
     """A task of `spawn` may call this as its last step. It saves the turn of the loop in which its
     outcome would be checked."""

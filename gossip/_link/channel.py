@@ -93,11 +93,6 @@ class Peer(Session):
         self.generation = connection.hello.run
         self._connection = connection
 
-    @property
-    def congested(self) -> bool:
-        """Whether so much is queued that a sender should await `drain`."""
-        return self._connection.congested
-
     async def drain(self) -> None:
         """Waits until what was sent so far is written, or the connection has ended."""
         await self._connection.drain()

@@ -231,7 +231,7 @@ class Connection(asyncio.Protocol):
     @property
     def congested(self) -> bool:
         """Whether so much is queued that senders should wait."""
-        return self.outbox.size >= limits.MEMBER_BYTES // 2
+        return self.writer.size >= self.writer.congested_at
 
     async def drain(self) -> None:
         """Waits until what is queued now has been written, or the connection is closed."""

@@ -67,6 +67,7 @@ class Outbox:
 
     def _set_fast_limit(self) -> None:
         self.writer.fast_limit = 0 if self._slow or self._missed else limits.MEMBER_BYTES
+        self.writer.congested_at = limits.MEMBER_BYTES // 2 - self._slow_bytes
 
     def _queue(self, kind: int, topic: bytes, data: bytes = b"", *, ordered: bool = False) -> None:
         writer, large = self.writer, len(data) > limits.PIECE_BYTES

@@ -14,6 +14,7 @@ class Writer:
 
     fast_limit: int
     """`fan_out` uses this writer only while `topic_bytes` is less."""
+    congested_at: int
 
     def __init__(self, schedule: Callable[[], object], flush: Callable[[], object]) -> None: ...
     @property
@@ -64,6 +65,8 @@ class Session:
         context: the context of the timer.
     """
 
+    on_request: Callable[[Any, int, bytes], None]
+
     def __init__(
         self,
         name: str,
@@ -84,6 +87,9 @@ class Session:
     @property
     def pending(self) -> int:
         """How many requests wait for a reply."""
+    @property
+    def congested(self) -> bool:
+        """Whether so much is queued that a sender should wait: the writer's `congested_at`."""
     def set_window(self, size: int) -> None:
         """Holds requests back while this many bytes of them are unanswered. The member is then also
         told of each request that is canceled or times out."""
@@ -91,8 +97,11 @@ class Session:
         """Does nothing after `end`, like `reply`. Raises ArgumentError above 20 MiB."""
     def reply(self, id: int, data: bytes, alone: bool = False) -> None:
         """`alone`: no other request waits for its reply."""
-    def request(self, data: bytes, timeout: float | None = None) -> asyncio.Future[bytes]:
-        """The future fails with TimeoutExpired, or when the session ends."""
+    def request(
+        self, data: bytes, timeout: float | None = None, future: Any = None
+    ) -> asyncio.Future[bytes]:
+        """The future fails with TimeoutExpired, or when the session ends. A given `future` needs
+        only `done`, `set_result`, `set_exception` and `exception`."""
     def cancel(self, id: int) -> None: ...
     def reject(self, id: int, error: Exception) -> None: ...
     def end(self, make_error: Callable[[bool], Exception]) -> None:

@@ -146,7 +146,7 @@ cdef class Writer:
     cdef Py_ssize_t last_count  # how many frames the last write had
     cdef readonly Py_ssize_t size, topic_bytes
     cdef readonly uint64_t taken
-    cdef public Py_ssize_t fast_limit
+    cdef public Py_ssize_t fast_limit, congested_at
 
     def __cinit__(self):
         self.batches = []
@@ -292,7 +292,8 @@ cdef class Session:
     cdef Writer writer
     cdef bytes address
     cdef object loop, context, create_future, clock, timer, unsent
-    cdef object on_request, on_message
+    cdef object on_message
+    cdef public object on_request
     cdef dict calls
     cdef double timer_due
     cdef Py_ssize_t in_flight, window
@@ -313,6 +314,10 @@ cdef class Session:
     def pending(self):
         return len(self.calls)
 
+    @property
+    def congested(self):
+        return self.writer.size >= self.writer.congested_at
+
     def set_window(self, Py_ssize_t size):
         self.window = size
         self.send_unsent()
@@ -325,12 +330,12 @@ cdef class Session:
         if not self.closed:
             self.writer.append(new_frame(REPLY, self.address, data, ID_BYTES, id), alone)
 
-    def request(self, bytes data not None, timeout=None):
+    def request(self, bytes data not None, timeout=None, future=None):
         if len(data) > PAYLOAD_BYTES:
             raise ArgumentError(f"payload: {len(data)} bytes, at most {PAYLOAD_BYTES} fit a frame")
         cdef Call call = Call.__new__(Call)
         call.timeout = INFINITY if timeout is None else timeout
-        call.future = self.create_future()
+        call.future = self.create_future() if future is None else future
         if self.closed:
             fail(call, RequestError(f"the connection to {self.name} has ended"))
             return call.future

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import wraps
 from random import Random
 
+import msgpack
 import pytest
 from opentelemetry import trace
 from prometheus_client import CollectorRegistry
@@ -17,6 +18,7 @@ import gossip.sim
 from gossip._app import limits
 from gossip._app.execution import tracing
 from gossip._app.functions import feature
+from gossip._app.functions.executor import Executor
 from gossip._app.functions.feature import Calls
 from gossip._app.values.codec import pack, unpack
 from gossip.contrib.prometheus import GossipCollector
@@ -254,6 +256,29 @@ async def test_calls_errors_and_times_are_metrics(world):
 
 
 @gossip.sim.test(seeds=1)
+async def test_a_call_has_the_bytes_of_the_protocol_and_may_have_more_fields(world, monkeypatch):
+    def record(self, peer, id, data):
+        calls.extend([data] * (b"function.call" in data))
+        on_request(self, peer, id, data)
+
+    async def request(fields):
+        return await a.app._features.running(Calls).peers["w1"].request(msgpack.packb(fields), 1)
+
+    calls, on_request = [], Executor.on_request
+    monkeypatch.setattr(Executor, "on_request", record)
+    a, b = await Pool(world, declare).add(2)
+    await on(a, a.echo.at("w1", "k"))
+    *fields, start_by, overloaded = whole = msgpack.unpackb(calls[0])
+    timeout, arguments = a.echo._spec.timeout, msgpack.packb([["k"], {}])
+    assert fields == ["function.call", "echo", arguments, False, timeout, b"", ""]
+    assert start_by == pytest.approx(time.monotonic() + 0.9 * timeout, abs=0.1)
+    assert overloaded is False
+    assert calls == [msgpack.packb(whole)]
+    reply = msgpack.packb(b"r" + b.echo._spec.signature.result.encode(("w1", [])))
+    assert await on(a, request(whole)) == await on(a, request([*whole, "new"])) == reply
+
+
+@gossip.sim.test(seeds=1)
 async def test_malformed_messages_are_counted_and_change_nothing(world):
     a, b = await Pool(world, declare).add(2)
     call = pack(["call", "echo", pack([["k"], {}]), True, 1.0, b"", ""])
@@ -447,10 +472,10 @@ async def test_a_call_that_waits_in_its_caller_did_not_run(world, monkeypatch):
 @gossip.sim.test(seeds=1)
 async def test_a_call_whose_time_has_passed_in_its_caller_is_not_sent(world, monkeypatch):
     a, b = await Pool(world, declare).add(2)
-    clock = iter([0, 2])  # the loop is blocked between the first two readings
-    monkeypatch.setattr(feature, "monotonic", lambda: time.monotonic() + next(clock, 2))
-    with pytest.raises(gossip.UnavailableError, match="the caller's event loop was blocked"):
-        await on(a, a.sleep.at("w1", 0))
+    monkeypatch.setattr(feature, "monotonic", lambda: time.monotonic() + 2)  # after its beginning
+    error = (await on(a, a.sleep.at_all(0)))["w1"]
+    assert isinstance(error, gossip.UnavailableError)
+    assert "the caller's event loop was blocked" in str(error)
     assert not b.log
 
 

@@ -10,6 +10,7 @@ import pytest
 import gossip
 import gossip.sim
 from gossip._app.context import AppContext
+from gossip._app.functions.executor import Executor
 from gossip._app.functions.feature import Calls
 from gossip._app.rate_limit.feature import RateLimits
 from gossip._app.running import RunningApp
@@ -33,6 +34,7 @@ def kinds(monkeypatch):
             kinds.add(gossip._app.values.codec.unpack(data)[0])
         dispatch(self, peer, id, data)
 
+    monkeypatch.setattr(Executor, "on_request", lambda self, *request: record(self._app, *request))
     monkeypatch.setattr(RunningApp, "_on_hello", without_protocol)
     monkeypatch.setattr(AppContext, "dispatch", record)
     for feature in Calls, RateLimits:

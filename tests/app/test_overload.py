@@ -11,6 +11,7 @@ import gossip.sim
 from gossip._app import context, limits
 from gossip._app.functions import admission, call_queue, callee, executor, feature
 from gossip._app.functions.feature import Calls
+from gossip._native import calls as native
 from tests.app.pool import Pool, on
 from tests.app.site import block_loop
 
@@ -94,7 +95,7 @@ async def test_calls_that_can_all_begin_in_time_keep_their_order(world, monkeypa
 @gossip.sim.test(seeds=1)
 async def test_calls_that_compute_let_the_loop_run_between_them(world, monkeypatch, seconds, most):
     computed, turns = 0.0, Counter()
-    for module in admission, call_queue, callee, context, executor, feature:
+    for module in admission, call_queue, callee, context, executor, feature, native:
         monkeypatch.setattr(module, "monotonic", lambda: time.monotonic() + computed)
 
     def declare(app, worker):
@@ -178,7 +179,7 @@ async def test_no_call_begins_after_its_timeout_behind_a_blocked_loop(world, blo
 @gossip.sim.test(seeds=1)
 async def test_a_caller_corrects_its_estimate_of_the_owners_clock(world, error):
     owner, caller = await Pool(world, declaring(timeout=2, concurrency=1)).add(2)
-    callees = caller.app._features.running(Calls)._callees
+    callees = caller.app._features.running(Calls).callees
     callees["w0"] = callee.Callee(time.monotonic() + error)  # as after a pause of one machine
     await asyncio.gather(*(on(caller, caller.rest.at("w0", number, 0.5)) for number in range(3)))
     assert sorted(owner.began) == [0, 1, 2]
@@ -252,7 +253,7 @@ async def test_a_task_that_outlives_its_call_waits_like_any_other_caller(world, 
 @gossip.sim.test(seeds=1)
 async def test_the_allowance_for_drift_in_an_old_session_is_not_reported_as_overload(world):
     owner, caller = await Pool(world, declaring(timeout=10, concurrency=1)).add(2)
-    caller.app._features.running(Calls)._callees["w0"]._measured -= 8.5 / limits.CLOCK_DRIFT
+    caller.app._features.running(Calls).callees["w0"]._measured -= 8.5 / limits.CLOCK_DRIFT
     await asyncio.gather(*(on(caller, caller.rest.at("w0", number, 1)) for number in range(2)))
     assert (owner.began, stats_of(owner)["refused_total"]) == ([0, 1], 0)
     assert owner.node.problems() == ()

@@ -207,11 +207,11 @@ async def skip(*_):
 def repeat_after_a_lost_response(patch):
     call = calls.Calls.call
 
-    async def repeating(*args, **kwargs):
+    async def repeating(self, it, **options):
         try:
-            return await call(*args, **kwargs)
+            return await call(self, it, **options)
         except gossip.RequestError:
-            return await call(*args, **kwargs)
+            return await call(self, it.stub.prepare(it.member, (it.key,), {}, it.data), **options)
 
     patch(calls.Calls, "call", repeating)
 
@@ -221,8 +221,15 @@ def act_before_the_release(patch):
 
 
 def hold_no_key(patch):
-    patch(ownership.Ownership, "hold", lambda *_: None)
-    patch(ownership.Ownership, "free", lambda *_: None)
+    patch(ownership.Ownership, "running", lambda *_: {})
+
+
+def fix_the_steady_view(patch, get):
+    patch(ownership.Ownership, "steady_view", property(get, lambda *_: None), raising=False)
+
+
+def trust_the_view_while_keys_wait(patch):
+    fix_the_steady_view(patch, lambda self: self.view)
 
 
 def release_nothing(patch):
@@ -248,6 +255,7 @@ def one_owner_for_each_function(patch):
         return any(self.ownership.owns(name, key) for name in self.names)
 
     patch(memory.MemoryGroup, "may_run", may_run)
+    fix_the_steady_view(patch, lambda _: None)
     patch(view, "_merged", lambda groups: {frozenset([n]) for g in groups for n in g})
     patch(view, "_counts", view._counts.__wrapped__)  # without their caches
     patch(waits, "tiers", view.tiers.__wrapped__)
@@ -259,6 +267,7 @@ def one_owner_for_each_function(patch):
     [
         (repeat_after_a_lost_response, faults, "a call ran twice"),
         (act_before_the_release, deploys, "two owners"),
+        (trust_the_view_while_keys_wait, deploys, "two owners"),
         (hold_no_key, deploys, "two owners"),
         (release_nothing, deploys, "an entry was lost"),
         (stop_without_a_drain, deploys, "an entry was lost|a call failed"),

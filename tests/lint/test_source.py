@@ -83,10 +83,11 @@ def test_every_exception_to_the_layers_is_needed() -> None:
 
 
 def test_the_core_imports_nothing_of_the_outside() -> None:
+    with_clock = "gossip/_native/udp.pyx", "gossip/_native/calls.pyx"
     core = {
         path: text
         for path, text in CYTHON.items()
-        if path.startswith("gossip/") and path != "gossip/_native/udp.pyx"
+        if path.startswith("gossip/") and path not in with_clock
     }
     assert_none(fault for item in core.items() for fault in cython_rules.impure_imports(*item))
 

@@ -24,6 +24,7 @@ class Group(ABC):
         name: that of the first function, which stands for all in the `Ownership`.
         running: how many calls run for each key.
         stand_ins: how many calls with `failover` may run for each key, without owning it.
+        batches_in_flight: while there are any, only `may_run` says whether a call may begin.
         sent: how many entries it has sent to other members.
         expire_after: the longest that one of the functions declares.
     """
@@ -35,9 +36,9 @@ class Group(ABC):
         values = {} if specs[0].handover is None else specs[0].handover
         codec = max((spec.entry_type for spec in specs), key=lambda each: each.rank).codec
         self.entries = Entries(app, self.name, values, codec)
-        self.running: dict[bytes, int] = {}
         self.stand_ins: dict[bytes, int] = {}
-        self.sent = 0
+        self.running = ownership.running(self.name)
+        self.sent = self.batches_in_flight = 0
         self.expire_after = max(filter(None, (spec.expire_after for spec in specs)), default=None)
 
     def owners(self) -> Servers:
@@ -80,9 +81,8 @@ class Group(ABC):
     def allows_stand_ins(self) -> bool:
         return not self.has_dict
 
-    def begin_call(self, key: bytes) -> None:
-        self.running[key] = self.running.get(key, 0) + 1
-        self.ownership.hold(self.name, key)
+    def begin_call(self, key: bytes) -> None:  # noqa: B027
+        """Called for a group with a dict, when a call has been added to `running`."""
 
     @abstractmethod
     def run(
@@ -107,12 +107,14 @@ class Group(ABC):
         """
 
     def end_call(self, key: bytes, argument: object) -> None:
-        """Records the end of a call, and frees its key. If the key has moved meanwhile, it is
-        released first. `argument` is the key as it was passed to the function."""
-        self.running[key] -= 1
-        if not self.running[key]:
-            del self.running[key]
+        """Called for a group with a dict, when a call has been taken from `running`. `argument` is
+        the key as it was passed to the function."""
+        if key not in self.running:
             self.entries.after_call(key, argument, self._is_stray)
+
+    def free(self, key: bytes) -> None:
+        """Follows the end of a call whose key may have moved. Such a key is released first."""
+        self.ownership.hold(self.name, key)
         if self._may_have_entries() and not self.app.closed and self.other_owner(key) is not None:
             self.app.spawn(self._release_and_free(key))
         else:

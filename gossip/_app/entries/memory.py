@@ -56,7 +56,6 @@ class MemoryGroup(Group):
     def begin_call(self, key: bytes) -> None:
         if self.entries.provisional:
             self.entries.provisional.difference_update(equal_keys(key))
-        Group.begin_call(self, key)
 
     def run(
         self,

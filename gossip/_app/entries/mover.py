@@ -52,7 +52,7 @@ class Mover:
 
     def is_sending(self, group: Group, key: bytes) -> bool:
         """Whether the entry of this key is on its way. If so, `app.notify` follows at the end."""
-        if self._batches and self._batch_with(group, key):
+        if group.batches_in_flight and self._batch_with(group, key):
             self._call_waits = True
             return True
         return False
@@ -192,6 +192,7 @@ class Mover:
             task = self._app.spawn(self._transfer(group, peer, entries, encoded, provisional))
             batch = _Batch(group, entries, self._app.loop.time(), task)
             self._batches.setdefault(peer, []).append(batch)
+            group.batches_in_flight += 1
 
     async def _transfer(
         self,
@@ -213,6 +214,7 @@ class Mover:
             others = [batch for batch in self._batches.pop(peer) if batch.entries is not entries]
             if others:
                 self._batches[peer] = others
+            group.batches_in_flight -= 1
             if accepted:
                 group.sent += len(entries)
             else:

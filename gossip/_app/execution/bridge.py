@@ -36,13 +36,19 @@ class Bridge:
 
     def wait(self, work: Callable[[], Awaitable[R]]) -> R:
         """Like `run`, for a thread without an event loop."""
+        result: R = self.block(partial(LoopCall.begin, work=work))
+        return result
+
+    def block(self, step: Callable[[LoopCall[Any]], None]) -> Any:
+        """Like `wait`, for work that needs no task. `step` runs on the loop, and sees to it that
+        its argument gets an outcome."""
         self._require_may_block()
         inside = turns.get()
         if inside:
             inside[-1].waits = True
         try:
-            call: LoopCall[R] = self._new_call()
-            return call.block(call.begin, work)
+            call = self._new_call()
+            return call.block(step, call)
         finally:
             if inside:
                 inside[-1].waits = False

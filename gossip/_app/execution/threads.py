@@ -9,8 +9,8 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from functools import cache
-from typing import Any, TypeVar
+from functools import cache, partial
+from typing import Any, TypeAlias, TypeVar
 
 from gossip._app import limits
 from gossip._app.context import AppContext
@@ -20,6 +20,7 @@ from gossip._io.thread_pool import DaemonThreadPool
 from gossip._io.virtual_loop_marker import VirtualTimeLoop
 
 R = TypeVar("R")
+_Done: TypeAlias = Callable[[Any, BaseException | None], object]
 
 _DAEMON_THREADS = DaemonThreadPool("gossip app", limits.CALLS_MAX)
 
@@ -32,6 +33,9 @@ class Threads:
 
     Args:
         daemon: a running function does not delay the process's exit.
+
+    Attributes:
+        are_real: whether `start` may be used: not with greenlets, daemons or virtual time.
     """
 
     def __init__(self, app: AppContext, *, daemon: bool = False) -> None:
@@ -42,28 +46,31 @@ class Threads:
         self._simulated = None
         if isinstance(app.loop, VirtualTimeLoop) and not daemon:
             self._simulated = ThreadPoolExecutor(limits.CALLS_MAX)
+        self.are_real = not (self._greenlets or self._simulated or daemon)
 
     def run(self, function: Callable[[], R]) -> asyncio.Future[R]:
         """Runs `function` in a thread, through the app's wrappers. Raises OSError if no thread can
         be started."""
-        loop, bound = self._app.loop, wrappers.for_thread(self._app.wrappers, function)
-
-        def work() -> R:
-            try:
-                return bound()
-            except StopIteration as error:  # it cannot be set on a future, which would hang
-                raise RuntimeError("the function raised StopIteration") from error
-
+        loop = self._app.loop
+        if self.are_real:
+            future = loop.create_future()
+            self.start(function, partial(_settle, future))
+            return future
+        work = partial(_call, wrappers.for_thread(self._app.wrappers, function))
         if self._greenlets or self._simulated:  # under gevent the default executor starts greenlets
             with suppress(RuntimeError):
                 return loop.run_in_executor(self._simulated, work)
-        if self._greenlets or self._simulated or self._daemon:
-            return _DAEMON_THREADS.run(loop, work)
+        return _DAEMON_THREADS.run(loop, work)
+
+    def start(self, function: Callable[[], object], done: _Done) -> None:
+        """Like `run`, without a future: the loop calls `done` with the result and the exception."""
+        work = wrappers.for_thread(self._app.wrappers, function)
         try:
             worker = self._idle.pop()  # the last one, so that the others can end
         except IndexError:
             worker = _Worker(self)
-        return worker.begin(work)
+        worker.job = work, done
+        worker.wake.release()
 
     def close(self) -> None:
         """Ends the idle threads, and the others when their functions return."""
@@ -80,7 +87,7 @@ class _Worker:
 
     def __init__(self, pool: Threads) -> None:
         self._pool, self._loop = pool, pool._app.loop
-        self._job: tuple[Callable[[], Any], asyncio.Future[Any]] | None = None
+        self.job: tuple[Callable[[], Any], _Done] | None = None
         self.wake, self.busy = threading.Lock(), threading.Lock()
         self.wake.acquire()
         _register_exit_hook()
@@ -93,17 +100,11 @@ class _Worker:
         except RuntimeError as error:
             raise OSError(errno.EAGAIN, str(error)) from None
 
-    def begin(self, work: Callable[[], R]) -> asyncio.Future[R]:
-        future = self._loop.create_future()
-        self._job = work, future
-        self.wake.release()
-        return future
-
     def _main(self) -> None:
         _workers.add(self)
         try:
             self.wake.acquire()
-            while self._job is not None:
+            while self.job is not None:
                 self._run()
                 if not self._wait():
                     break
@@ -111,17 +112,17 @@ class _Worker:
             _workers.discard(self)
 
     def _run(self) -> None:
-        assert self._job is not None
-        (work, future), self._job = self._job, None
-        settle: Callable[[Any], None]
+        assert self.job is not None
+        (work, done), self.job = self.job, None
+        outcome: tuple[Any, BaseException | None]
         with self.busy:
             try:
-                settle, outcome = future.set_result, work()
+                outcome = _call(work), None
             except BaseException as error:
-                settle, outcome = future.set_exception, error
+                outcome = None, error
         self._pool._idle.append(self)  # first, so that the caller's next call finds this thread
         with suppress(RuntimeError):  # the loop is closed by now
-            self._loop.call_soon_threadsafe(_settle, future, settle, outcome)
+            self._loop.call_soon_threadsafe(done, *outcome)
 
     def _wait(self) -> bool:
         """Waits for the next job. Returns False if none has come."""
@@ -135,9 +136,16 @@ class _Worker:
         return False
 
 
-def _settle(future: asyncio.Future[Any], settle: Callable[[Any], None], outcome: object) -> None:
+def _call(work: Callable[[], R]) -> R:
+    try:
+        return work()
+    except StopIteration as error:  # it cannot be set on a future, which would hang
+        raise RuntimeError("the function raised StopIteration") from error
+
+
+def _settle(future: asyncio.Future[Any], value: object, error: BaseException | None) -> None:
     if not future.cancelled():
-        settle(outcome)
+        future.set_result(value) if error is None else future.set_exception(error)
 
 
 _workers: set[_Worker] = set()

@@ -16,14 +16,14 @@ from gossip._app.functions.call_queue import CallQueue
 from gossip._app.functions.responses import MOVED, REFUSED, not_now
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
-from gossip._app.metrics import Histogram
 from gossip._io.clock import monotonic
+from gossip._native.calls import Service
 
 if TYPE_CHECKING:
     from gossip._app.entries.stored.group import StoredGroup
 
 
-class Served:
+class Served(Service):
     """One function in a running app, with its counters.
 
     Attributes:
@@ -32,18 +32,22 @@ class Served:
         failovers: how often this member has sent a call to another member than the key's owner.
     """
 
+    spec: FunctionSpec
+    group: Group
+    queue: CallQueue
+
     def __init__(self, spec: FunctionSpec, handover: Handover) -> None:
-        self.spec, self._handover = spec, handover
-        self.group: Group = handover.groups[spec.name]
-        self.queue = CallQueue(spec.concurrency, spec.timeout)
-        self.run_seconds = Histogram()
-        self.running = self.exceptions = self.waiting = self.waiting_bytes = self.refused = 0
+        group = handover.groups[spec.name]
+        super().__init__(spec, group, CallQueue(spec.concurrency, spec.timeout))
+        self._handover, self.is_direct = handover, group.app.store is None
         self.overloaded_at, self.failovers = -inf, 0
 
     @cached_property
     def undeclared_dicts(self) -> list[StoredGroup]:
         """Found at the first call, because the function may use names that are defined later."""
-        return self._handover.undeclared_dicts(self.spec)
+        found = self._handover.undeclared_dicts(self.spec)
+        self.is_direct |= not (found or self.group.has_dict)
+        return found
 
     def may_run(self, key: bytes) -> bool:
         if self.spec.failover and key in self.group.stand_ins:
@@ -53,21 +57,12 @@ class Served:
 
 class Admission:
     """A call begins when this member owns its key, its function is below its `concurrency`, and
-    its caller has read the earlier responses. Each function has its own limits on waiting calls."""
+    its caller has read the earlier responses. Each function has its own limits on waiting calls.
+    `Run.begin_now` admits those that need not wait."""
 
     def __init__(self, app: AppContext, handover: Handover) -> None:
         self._app, self._handover, self._ownership = app, handover, handover.ownership
         self._draining: WeakKeyDictionary[Peer, asyncio.Lock] = WeakKeyDictionary()
-
-    def admit_now(self, served: Served, peer: Peer, key: bytes | None, now: float) -> bool:
-        """Takes a place in the function's queue, if the call need not wait."""
-        return (
-            now - self._app.dispatched_at < limits.BATCH_OF_CALLS_SECONDS
-            and self._ownership.phase != "draining"
-            and (key is None or served.group.may_run(key))
-            and not peer.congested
-            and served.queue.enter_now()
-        )
 
     async def admit(
         self,

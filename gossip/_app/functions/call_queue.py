@@ -13,9 +13,10 @@ from collections import OrderedDict
 
 from gossip._app import limits
 from gossip._io.clock import monotonic
+from gossip._native.calls import Places
 
 
-class CallQueue:
+class CallQueue(Places):
     """Use it only on the node's loop.
 
     Args:
@@ -30,7 +31,7 @@ class CallQueue:
     """
 
     def __init__(self, places: int, timeout: float, more_places: int = 0) -> None:
-        self._places, self._places_max = places, places + more_places
+        super().__init__(places, more_places)
         self._timeout = timeout
         self._recent_seconds = min(limits.RECENT_SECONDS, timeout / 4)
         # The deadline and the size of each waiting call, oldest first.
@@ -38,22 +39,13 @@ class CallQueue:
         self._older: OrderedDict[asyncio.Future[None], tuple[float, int]] = OrderedDict()
         self._latest = 0.0  # of their deadlines
         self._last_arrival = 0.0
-        self.running = self._bytes = 0
-        self.overloaded = self._stays_overloaded = False
+        self._stays_overloaded = False
         self._since, self._served = 0.0, 0  # since when calls wait, and how many had a place since
         self._batch, self._batch_began, self._scheduled = 1, 0.0, False
 
     @property
     def waiting(self) -> int:
         return len(self._recent) + len(self._older)
-
-    def enter_now(self, size: int = 0) -> bool:
-        """Takes a place if that needs no wait."""
-        if self._recent or self._older or not (self.running < self._places or self._has_room()):
-            return False
-        self.running += 1
-        self._bytes += size
-        return True
 
     async def enter(self, deadline: float, size: int = 0) -> None:
         """Waits for a place, for at least one turn of the loop. The `deadline` of the call only
@@ -68,7 +60,8 @@ class CallQueue:
             older, facts = recent.popitem(last=False)
             self._older[older] = facts
         (recent if deadline >= earliest else self._older)[turn] = deadline, size
-        self._schedule()
+        self.is_awaited = True
+        self.schedule()
         try:
             await turn
         except BaseException:
@@ -76,6 +69,7 @@ class CallQueue:
                 self.leave(size)
             recent.pop(turn, None)
             self._older.pop(turn, None)
+            self.is_awaited = self.waiting > 0
             if self.overloaded:
                 self.set_overloaded()
             raise
@@ -84,23 +78,11 @@ class CallQueue:
         """Until no call waits."""
         self.overloaded = self._stays_overloaded = self.waiting > 0
 
-    def leave(self, size: int = 0) -> None:
-        self.running -= 1
-        self._bytes -= size
-        if self._recent or self._older:
-            self._schedule()
-
-    def _has_room(self) -> bool:
-        running = self.running
-        return running < self._places or (
-            running < self._places_max and self._bytes < limits.WINDOW_BYTES
-        )
-
     # Calls that compute need the loop more than a place. So waiting calls begin in batches of
     # about `BATCH_OF_CALLS_SECONDS`, between which the loop sends responses and reads new calls.
 
-    def _schedule(self) -> None:
-        if not self._scheduled and self._has_room():
+    def schedule(self) -> None:
+        if not self._scheduled and self.has_room():
             self._scheduled = True
             asyncio.get_running_loop().call_soon(self._begin_batch)
 
@@ -113,15 +95,15 @@ class CallQueue:
             waited = monotonic() - self._last_arrival if self.overloaded else 0.0
             self.overloaded = waited + seconds > self._timeout * limits.WAIT_FRACTION
         loop.call_soon(self._note_beginning)
-        while count < self._batch and self.waiting and self._has_room():
+        while count < self._batch and self.waiting and self.has_room():
             turn, (_, size) = self._next()
             if not turn.done():
                 turn.set_result(None)
                 count += 1
-                self.running += 1
-                self._bytes += size
+                self.take(size)
         self._served += count
-        self.overloaded &= self.waiting > 0
+        self.is_awaited = self.waiting > 0
+        self.overloaded &= self.is_awaited
         loop.call_soon(self._end_batch, count)
 
     def _next(self) -> tuple[asyncio.Future[None], tuple[float, int]]:
@@ -137,4 +119,4 @@ class CallQueue:
         fitting = int(count * limits.BATCH_OF_CALLS_SECONDS / seconds)
         self._batch, self._scheduled = max(1, min(fitting, 2 * count)), False
         if self.waiting:
-            self._schedule()
+            self.schedule()

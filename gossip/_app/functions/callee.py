@@ -8,9 +8,10 @@ from gossip._app import limits
 from gossip._app.functions.call_queue import CallQueue
 from gossip._app.functions.spec import FunctionSpec
 from gossip._io.clock import monotonic
+from gossip._native.calls import Receiver
 
 
-class Callee:
+class Callee(Receiver):
     """The clock of another member, and the calls that wait to be sent to it.
 
     A call may lie in a buffer for long, as while its receiver's loop is blocked. So it carries the
@@ -25,10 +26,7 @@ class Callee:
         self.has_clock = clock is not None
         self._measured = monotonic()
         self._offset = (clock or 0.0) - self._measured
-        self._windows: dict[str, CallQueue] = {}
-
-    def clock_at(self, now: float) -> float:
-        return now + self._offset - (now - self._measured) * limits.CLOCK_DRIFT
+        self.windows: dict[str, CallQueue] = {}
 
     def correct(self, clock: float, sent: float) -> None:
         """Takes a reading from the response to a request that was sent at `sent`."""
@@ -39,8 +37,6 @@ class Callee:
     def window(self, spec: FunctionSpec) -> CallQueue:
         """Limits the unanswered calls of a function. Further ones wait in the caller, where they
         cost the receiver nothing."""
-        if spec.name not in self._windows:
-            self._windows[spec.name] = CallQueue(
-                spec.concurrency, spec.timeout, limits.WINDOW_CALLS
-            )
-        return self._windows[spec.name]
+        if spec.name not in self.windows:
+            self.windows[spec.name] = CallQueue(spec.concurrency, spec.timeout, limits.WINDOW_CALLS)
+        return self.windows[spec.name]

@@ -14,12 +14,10 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import itertools
 from collections.abc import Mapping, Sequence
 from contextvars import ContextVar
 from functools import partial
-from time import perf_counter
-from typing import Any, TypeAlias
+from typing import TypeAlias
 
 from gossip._app import limits
 from gossip._app.context import AppContext
@@ -44,12 +42,11 @@ from gossip._app.functions.responses import (
 )
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
-from gossip._app.ownership.view import key_bytes
 from gossip._app.values.codec import Codec, pack, unpack
+from gossip._io import tasks
 from gossip._io.clock import monotonic
+from gossip._native.calls import Run, Server
 from gossip.errors import ArgumentError, RequestError, UnavailableError, WrongTypeError
-
-_Arguments: TypeAlias = tuple[list[Any], dict[str, Any]]
 
 _Link: TypeAlias = tuple[str, str, bytes, str]
 Chain: TypeAlias = list[_Link]
@@ -59,24 +56,21 @@ held_by_callers: ContextVar[Chain | None] = wrappers.inherited(ContextVar("keys"
 followed by (app, "", ID of the call, member). The list is emptied when the call ends."""
 
 
-class Executor:
-    """The handler of calls.
+class Executor(Server):
+    """The handler of calls. It has what `Run` leaves to Python: waits, errors, and the task."""
 
-    Attributes:
-        served: all functions, by name.
-        calls: how many calls run or wait.
-    """
+    served: dict[str, Served]
+    restore_trace = staticmethod(tracing.restore)
 
     def __init__(self, app: AppContext, declared: Mapping[str, FunctionSpec]) -> None:
         self._app = app
         self.handover = Handover(app, declared.values())
-        self.served = {name: Served(spec, self.handover) for name, spec in declared.items()}
         self._ownership = self.handover.ownership
         self._admission = Admission(app, self.handover)
-        self.calls = 0
-        self._ids = itertools.count()
-        self._holds: dict[bytes, tuple[Group, bytes]] = {}  # by the ID of the running call
         self._threads, self._deadlines = Threads(app), Deadlines(app.loop)
+        spawn = tasks.starter(app.loop)
+        super().__init__(app, self._ownership, self._threads, spawn, held_by_callers.set)
+        self.served.update({name: Served(spec, self.handover) for name, spec in declared.items()})
         self._exceptions = ExceptionLog(app)
 
     def add(self, spec: FunctionSpec) -> None:
@@ -84,6 +78,8 @@ class Executor:
         self.served[spec.name] = Served(spec, self.handover)
 
     def close(self) -> None:
+        for task in [*filter(None, self.runs.values())]:
+            task.cancel()
         self._threads.close()
         self._deadlines.close()
         self.handover.close()
@@ -121,75 +117,70 @@ class Executor:
     ) -> bytes:
         """`start_by` is a time of this member's monotonic clock. `overloaded` says that the
         caller has more calls of this function than can begin in time."""
-        served, now = self.served.get(name), monotonic()
-        if served is None or not self._app.serve:
-            return MOVED + b"does not serve it"
-        if not 0 < timeout < 1e6:
-            return REFUSED + b"got an invalid timeout"
-        if not now < start_by < now + timeout * (1 + limits.WAIT_FRACTION) / 2:
-            served.refused += 1
-            return not_now(b"got the call too late")  # or the caller is wrong about this clock
-        signature, group = served.spec.signature, served.group
+        fields = [None, name, data, by_key, timeout, chain, trace, start_by, overloaded]
+        return await self.serve(Run(self, peer, asyncio.current_task(), fields))
+
+    async def serve(self, run: Run) -> bytes:
+        response = b""
         try:
-            call: _Arguments | None
-            args, kwargs = call = signature.decode(data)
-            argument = signature.first_argument(args, kwargs) if by_key or args or kwargs else None
-            key = key_bytes(argument) if by_key else None
-            callers = CHAIN.decode(chain) if chain else ()
-        except ArgumentError as error:
-            return _unreadable(error)
-        deadline = self._app.loop.time() + timeout
-        nested = key in group.running and self._is_held(callers, group, key)
-        if nested and served.running >= limits.CALLS_MAX:  # ends an endless recursion
+            if run.begin_now() or not (response := run.refusal or await self._admit(run)):
+                response = await (self._run(run) if run.is_direct else self._run_in_group(run))
+        except WrongTypeError as error:
+            response = self.unreadable(error)
+        except Exception:
+            tasks.report_outcome(run.task)
+            raise
+        finally:
+            run.end(response)
+        return response
+
+    def refuse(self, run: Run) -> bytes:
+        """Says why a call cannot be accepted: for its function, its timeout or its `start_by`."""
+        if run.served is None:
+            return MOVED + b"does not serve it"
+        if not 0 < run.timeout < 1e6:
+            return REFUSED + b"got an invalid timeout"
+        run.served.refused += 1
+        return not_now(b"got the call too late")  # or the caller is wrong about this clock
+
+    def unreadable(self, error: ArgumentError) -> bytes:
+        return REFUSED + f"cannot read the call: {error}".encode(errors="replace")
+
+    def read_rest(self, run: Run) -> bytes | None:
+        """Reads the fields that most calls lack. Returns None, or a refusal."""
+        served, group = run.served, run.served.group
+        run.callers = CHAIN.decode(run.chain) if run.chain else ()
+        run.nested = run.key in group.running and self._is_held(run.callers, group, run.key)
+        if run.nested and served.running >= limits.CALLS_MAX:  # ends an endless recursion
             return REFUSED + b"already runs %d calls of it" % served.running
-        if overloaded:
+        if run.overloaded:
             served.queue.set_overloaded()
             self._admission.note_overload(served, refused=False)
-        self.calls += 1
+        return None
+
+    async def _admit(self, run: Run) -> bytes:
+        """Waits, and begins the call. Returns empty bytes, or a refusal."""
+        if len(run.data) > limits.DECODED_BYTES_MAX:
+            run.arguments = None
+        refusal = await self._admission.admit(
+            run.served, run.peer, run.key, len(run.data), run.start_by, run.deadline
+        )
+        if not refusal:
+            run.begin()
+        return refusal or b""
+
+    async def _run_in_group(self, run: Run) -> bytes:
+        served: Served = run.served
         try:
-            if not nested and not self._admission.admit_now(served, peer, key, now):
-                if len(data) > limits.DECODED_BYTES_MAX:
-                    del args, kwargs
-                    call = None
-                refusal = await self._admission.admit(
-                    served, peer, key, len(data), start_by, deadline
-                )
-                if refusal:
-                    return refusal
-            held: Chain = [*callers]
-            if key is not None:
-                group.begin_call(key)
-                id, app, member = b"%d" % next(self._ids), self._app.name, self._app.local.name
-                self._holds[id] = group, key
-                held += (app, name, key, member), (app, "", id, member)
-            del held[: -2 * limits.CALL_CHAIN_MAX]
-            held_by_callers.set(held)
-            if trace:
-                tracing.restore(trace)
-            try:
-                call = call or signature.decode(data)
-                for other in served.undeclared_dicts:
-                    await other.load_all(start_by, at_once=key is None)
-                run = partial(self._run, served, *call, deadline)
-                return await group.run(key, argument, nested, start_by, run)
-            except UnavailableError as error:
-                reason = str(error).encode(errors="replace")
-                return REFUSED + reason if monotonic() < start_by else not_now(reason)
-            except RequestError as error:
-                return UNCONFIRMED + str(error).encode(errors="replace")
-            except WrongTypeError as error:
-                return _unreadable(error)
-            finally:
-                held.clear()
-                if not nested:
-                    served.queue.leave()
-                if key is not None:
-                    del self._holds[id]
-                    group.end_call(key, argument)
-        finally:
-            self.calls -= 1
-            if not self.calls and self._ownership.phase == "draining":
-                self._app.notify()
+            for other in served.undeclared_dicts:
+                await other.load_all(run.start_by, at_once=run.key is None)
+            call = partial(self._run, run)
+            return await served.group.run(run.key, run.argument, run.nested, run.start_by, call)
+        except UnavailableError as error:
+            reason = str(error).encode(errors="replace")
+            return REFUSED + reason if monotonic() < run.start_by else not_now(reason)
+        except RequestError as error:
+            return UNCONFIRMED + str(error).encode(errors="replace")
 
     def holder(self, callers: Chain, name: str, key: bytes | None) -> str | None:
         """Returns the member in which one of `callers` holds this key of the function `name`, or
@@ -204,28 +195,30 @@ class Executor:
         """Whether one of `callers` still runs here for this key."""
         here = self._app.name, "", self._app.local.name
         return any(
-            (app, function, member) == here and self._holds.get(id) == (group, key)
+            (app, function, member) == here and self.holds.get(id) == (group, key)
             for app, function, id, member in callers
         )
 
-    async def _run(
-        self, served: Served, args: list[Any], kwargs: dict[str, Any], deadline: float
-    ) -> bytes:
-        spec, began, expired = served.spec, perf_counter(), False
-        task, call = asyncio.current_task(), partial(spec.code, *args, **kwargs)
-        assert task is not None
-        served.running += 1
+    async def _run(self, run: Run) -> bytes:
+        spec: FunctionSpec = run.served.spec
+        task, expired = run.task, False
+        run.start()
         try:
             if spec.is_async:
-                result = wrappers.on_loop(self._app.wrappers, call)
+                around = self._app.wrappers
+                result = wrappers.on_loop(around, run.bound()) if around else run.call()
+            elif run.outcome is not None:
+                result, raised = run.outcome
+                if raised is not None:
+                    raise raised
             else:  # a thread cannot be cancelled, so the call holds its slot and key until it ends
                 try:
-                    thread = self._threads.run(call)
+                    thread = self._threads.run(run.bound())
                 except OSError:
                     return MOVED + b"cannot start a thread"
                 result = await thread
             if spec.is_async or inspect.iscoroutine(result):  # a plain function may wrap one
-                self._deadlines.add(task, deadline)
+                self._deadlines.add(task, run.deadline)
                 try:
                     result = await result
                 finally:
@@ -235,11 +228,10 @@ class Executor:
             # A TaskGroup of Python 3.11 or 3.12 that has failed leaves `cancelling` above 0.
             if isinstance(error, asyncio.CancelledError) and task.cancelling():
                 raise
-            served.exceptions += 1
+            run.served.exceptions += 1
             return EXPIRED if expired else self._raised(spec, error)
         finally:
-            served.running -= 1
-            served.run_seconds.add(perf_counter() - began)
+            run.stop()
 
     def _raised(self, spec: FunctionSpec, error: BaseException) -> bytes:
         description = type(error).__name__, str(error)[: limits.ERROR_TEXT_MAX]
@@ -247,7 +239,3 @@ class Executor:
             return DECLARED + pack([*description, state])
         self._exceptions.add(spec.name, error, is_declared=spec.raises.covers(error))
         return RAISED + pack([*description])
-
-
-def _unreadable(error: ArgumentError) -> bytes:
-    return REFUSED + f"cannot read the call: {error}".encode(errors="replace")

@@ -8,7 +8,6 @@ key's owner, either of them may have the outdated view.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -24,10 +23,11 @@ from gossip._app.functions.executor import CHAIN, Executor, held_by_callers
 from gossip._app.functions.responses import MOVED, NOT_NOW, REFUSED
 from gossip._app.functions.spec import FunctionSpec
 from gossip._app.messages import Peer
-from gossip._app.metrics import Description, Histogram, Metrics
+from gossip._app.metrics import Description, Metrics
 from gossip._app.ownership.view import key_bytes
 from gossip._app.values.codec import Codec
 from gossip._io.clock import monotonic
+from gossip._native.calls import Outgoing, Stub
 from gossip.errors import (
     GossipError,
     RequestError,
@@ -49,35 +49,40 @@ class Calls(Feature[FunctionSpec]):
     def __init__(self, app: AppContext, declared: Mapping[str, FunctionSpec]) -> None:
         super().__init__(app, declared)
         self._executor = Executor(app, declared)
-        self._ownership = self._executor.handover.ownership
-        self.parts += self._executor.handover.parts, self._ownership
+        self.ownership = self._executor.handover.ownership
+        self.parts += self._executor.handover.parts, self.ownership
         self._call = app.message("function.call", self._executor.on_call)
         self._call_without_clock = app.message("call", self._executor.on_call_without_clock)
         self._detours = Detours(app, self._executor, self._send)
-        self._callees = {app.local.name: Callee(monotonic())}
-        self._seconds = {name: Histogram() for name in declared}
+        self.callees = {app.local.name: Callee(monotonic())}
+        self.stubs: dict[str, Stub] = {}
         self._errors: Counter[str] = Counter()
+        app.local.on_request = self._executor.on_request
+
+    def stub(self, spec: FunctionSpec) -> Stub:
+        """Any thread may call this, also before the loop has added a late declaration."""
+        new = Stub(self, spec, held_by_callers.get, tracing.current)
+        return self.stubs.setdefault(spec.name, new)
 
     def status(self) -> object:
         return {"clock": monotonic()}
 
     def on_open(self, peer: Peer, status: Any) -> None:
         clock = None if status is None else _STATUS.from_plain(status).clock
-        self._callees[peer.name] = Callee(clock)
+        self.callees[peer.name], peer.on_request = Callee(clock), self._executor.on_request
 
     def on_close(self, peer: Peer, orderly: bool) -> None:
-        del self._callees[peer.name]
+        del self.callees[peer.name]
 
     @staticmethod
     def why_not_late(declaration: FunctionSpec) -> str | None:
         return None if declaration.handover is None else "it has a handover dict"
 
     def declare(self, name: str, declaration: FunctionSpec) -> None:
-        self._seconds[name] = Histogram()
         self._executor.add(declaration)
 
     async def drain(self) -> None:
-        await self._ownership.drain()
+        await self.ownership.drain()
         # Members with `serve=False` acknowledge nothing, so their calls may still be in transit.
         await self.app.flush()
         await self.app.until(lambda: not self._executor.calls)
@@ -88,7 +93,7 @@ class Calls(Feature[FunctionSpec]):
     def stats(self) -> Mapping[str, Metrics]:
         stats = {}
         for name, served in self._executor.served.copy().items():
-            made, runs = self._seconds[name].snapshot(), served.run_seconds.snapshot()
+            made, runs = self.stub(served.spec).seconds.snapshot(), served.run_seconds.snapshot()
             metrics: dict[str, Any] = {
                 "calls_total": made["+Inf"],
                 "errors_total": self._errors[name],
@@ -121,7 +126,7 @@ class Calls(Feature[FunctionSpec]):
                 facts["expire_after"] = group.expire_after
             if key is not None:
                 data = key_bytes(key)
-                facts |= self._ownership.describe_key(name, data)
+                facts |= self.ownership.describe_key(name, data)
                 if group.has_dict:
                     facts["has_entry"] = group.entries.has_key(data)
             found[name] = facts
@@ -130,18 +135,19 @@ class Calls(Feature[FunctionSpec]):
     async def call_all(self, spec: FunctionSpec, data: bytes) -> dict[str, Any]:
         async def call(member: str) -> Any:
             try:
-                return await self.call(spec, data, member=member, as_declared=False)
+                outgoing = self.stub(spec).prepare(member, (), {}, data)
+                return await self.call(outgoing, as_declared=False)
             except GossipError as error:
                 return error
 
         self.app.node._require_running_loop()
         if self.is_joining and not await self.app.until(lambda: not self.is_joining, spec.timeout):
             raise UnavailableError(f"{spec.name} did not run: its members are not known yet")
-        if spec.name in self._ownership.unannounced:
+        if spec.name in self.ownership.unannounced:
             seconds = min(spec.timeout, limits.FLUSH_SECONDS)
-            await self.app.until(lambda: spec.name not in self._ownership.unannounced, seconds)
-        view = self._ownership.latest_view()  # a member that only calls has waited for none
-        known = self._ownership.members.known
+            await self.app.until(lambda: spec.name not in self.ownership.unannounced, seconds)
+        view = self.ownership.latest_view()  # a member that only calls has waited for none
+        known = self.ownership.members.known
         members = sorted(
             member
             for member, role in view.roles.items()
@@ -149,22 +155,15 @@ class Calls(Feature[FunctionSpec]):
         )
         return dict(zip(members, await asyncio.gather(*map(call, members)), strict=True))
 
-    async def call(
-        self,
-        spec: FunctionSpec,
-        data: bytes,
-        *,
-        member: str | None = None,
-        key: bytes | None = None,
-        as_declared: bool = True,
-    ) -> Any:
-        """Calls the function in `member`, or else in the owner of `key`. Without `as_declared`,
-        an exception that `raises` names is a RemoteError, too."""
-        app, name = self.app, spec.name
+    async def call(self, call: Outgoing, *, as_declared: bool = True) -> Any:
+        """Makes a call, or continues one whose first attempt has brought no result. Without
+        `as_declared`, an exception that `raises` names is a RemoteError, too."""
+        spec: FunctionSpec = call.stub.spec
+        app, name, member, key = self.app, spec.name, call.member, call.key
         if asyncio.get_running_loop() is not app.loop:
             app.node._require_running_loop()
-        began = time.perf_counter()
-        deadline, left = monotonic() + spec.timeout, spec.timeout
+        call.begin()
+        deadline, left = call.deadline, spec.timeout
         callers = held_by_callers.get()
         chain = CHAIN.encode(tuple(callers)) if callers else b""
         holder = self._executor.holder(callers, name, key) if callers else None
@@ -174,28 +173,33 @@ class Calls(Feature[FunctionSpec]):
                 changed, target = app.changed, member or holder
                 send: Send = self._send
                 if target is None and key is not None:
-                    target = self._ownership.view.servers(name).owner(key)
+                    target = self.ownership.view.servers(name).owner(key)
                     if pause > limits.RETRY_FIRST_SECONDS:  # a first attempt saves this check
                         target = self._executor.served[name].group.stand_in(name, key) or target
                     if spec.failover and target is not None:
                         target, send = await self._detours.route(name, key, target, deadline)
                 peer = app.local if target == app.local.name else self.peers.get(target or "")
-                busy = False
+                busy, was_sent = False, call.peer is not None
+                if was_sent:  # by `Outgoing.send_now`
+                    peer, changed, call.peer = call.peer, call.changed, None
                 if peer is None:
                     reason = self._why_no_session(target)
-                elif target in app.silent:
+                elif not was_sent and target in app.silent:
                     reason = f"{target} is silent"
-                elif peer.congested:
+                elif not was_sent and peer.congested:
                     reason = f"{target} reads too slowly"
                     left = await _wait(peer.drain(), deadline)
                     continue
                 else:
-                    nested = holder is not None
-                    response = await send(spec, peer, data, key, chain, nested, deadline)
+                    nested, data = holder is not None, call.data
+                    if was_sent:
+                        response = self._response(spec, peer, call.callee, call.outcome, call.sent)
+                    else:
+                        response = await send(spec, peer, data, key, chain, nested, deadline)
                     if not response.startswith((MOVED, NOT_NOW)):
                         return responses.result_of(spec, peer, response, as_declared)
                     reason, busy = responses.refusal(peer, response), response.startswith(NOT_NOW)
-                stopping = app.closed or (target is None and self._ownership.phase == "draining")
+                stopping = app.closed or (target is None and self.ownership.phase == "draining")
                 if busy and deadline - monotonic() < 2 * (1 - limits.WAIT_FRACTION) * spec.timeout:
                     break  # a call that begins now would probably time out
                 if (member is not None and not busy) or stopping:
@@ -209,7 +213,7 @@ class Calls(Feature[FunctionSpec]):
             self._errors[name] += 1
             raise
         finally:
-            self._seconds[name].add(time.perf_counter() - began)
+            call.count()
 
     async def _send(
         self,
@@ -224,7 +228,7 @@ class Calls(Feature[FunctionSpec]):
     ) -> bytes:
         """Makes one attempt, and returns the response. A `nested` call does not wait for other
         calls, which may be waiting for it. `encode` makes another message of the call."""
-        callee, size = self._callees[peer.name], len(data)
+        callee, size = self.callees[peer.name], len(data)
         window = callee.window(spec)
         if not nested and not window.enter_now(size):
             latest = deadline - (1 - limits.WAIT_FRACTION) * spec.timeout
@@ -233,33 +237,43 @@ class Calls(Feature[FunctionSpec]):
                     await window.enter(deadline, size)
             except TimeoutError:
                 return REFUSED + b"has not answered earlier calls of it, because of `concurrency`"
-            if self._callees.get(peer.name) is not callee:
+            if self.callees.get(peer.name) is not callee:
                 window.leave(size)
                 return MOVED + b"has ended its session"
         try:
             sent, trace = monotonic(), tracing.current()
             if (left := deadline - sent) <= 0:
                 return REFUSED + b"was not called in time: the caller's event loop was blocked"
-            call = spec.name, data, key is not None, left, chain
             if not callee.has_clock:
+                call = spec.name, data, key is not None, left, chain
                 trace = tracing.without_state(trace)
                 return await self._call_without_clock.request(peer, left, *call, trace)
-            start_by = callee.clock_at(sent) + left * limits.WAIT_FRACTION
-            request = (encode or self._call.encode)((*call, trace, start_by, window.overloaded))
-            response = self._call.decode_result(peer, await peer.request(request, left))
-            if response.startswith(NOT_NOW):
-                callee.correct(responses.clock_of(response), sent)
-            return response
+            fields = callee.fields(spec.name, data, key, chain, trace, sent, left)
+            reply = await peer.request((encode or self._call.encode)(tuple(fields)), left)
         except (RequestError, TimeoutExpired) as error:
             raise responses.unknown_outcome(spec, peer, error) from None
         finally:
             if not nested:
                 window.leave(size)
+        return self._response(spec, peer, callee, reply, sent)
+
+    def _response(
+        self, spec: FunctionSpec, peer: Peer, callee: Callee, outcome: Any, sent: float
+    ) -> bytes:
+        try:
+            if isinstance(outcome, Exception):
+                raise outcome
+            response = self._call.decode_result(peer, outcome)
+        except (RequestError, TimeoutExpired) as error:
+            raise responses.unknown_outcome(spec, peer, error) from None
+        if response.startswith(NOT_NOW):
+            callee.correct(responses.clock_of(response), sent)
+        return response
 
     def _why_no_session(self, member: str | None) -> str:
         if member is None:
             return "no member serves it"
-        if member in self._ownership.view.roles:
+        if member in self.ownership.view.roles:
             return f"{self.app.local.name} has no connection to {member}"
         return f"{member} does not run the app"
 

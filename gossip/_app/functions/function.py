@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import asyncio
 from functools import cached_property, partial
-from typing import Any, Generic, ParamSpec, TypeAlias, TypeVar
+from typing import Any, Generic, ParamSpec, TypeVar
 
-from gossip._app.execution.bridge import Bridge
 from gossip._app.functions.feature import Calls
 from gossip._app.functions.spec import FunctionSpec
-from gossip._app.ownership.view import key_bytes
 from gossip._app.registry import Registry
 from gossip._util.docstrings import documented_by
 from gossip._util.validation import checked_name
@@ -18,8 +16,6 @@ from gossip.members import Member
 
 P = ParamSpec("P")
 R = TypeVar("R")
-
-_Work: TypeAlias = tuple[Bridge, Callable[[], Awaitable[R]]]
 
 
 class Function(Generic[P, R]):
@@ -46,8 +42,8 @@ class Function(Generic[P, R]):
 
     async def at(self, member: str | Member, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls the function in this member, and returns its result."""
-        bridge, call = self._at(member, args, kwargs)
-        return await bridge.run(call)
+        result: R = await self._await(checked_name(member), args, kwargs)
+        return result
 
     async def at_owner(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls the function in the member that owns the first argument: a str, bytes, int or
@@ -56,32 +52,38 @@ class Function(Generic[P, R]):
         While the key moves to another member, or has no owner, the call waits. Calls for one key
         run concurrently, in no promised order.
         """
-        bridge, call = self._at_owner(args, kwargs)
-        return await bridge.run(call)
+        result: R = await self._await(None, args, kwargs)
+        return result
 
     async def at_all(self, /, *args: P.args, **kwargs: P.kwargs) -> dict[str, R | GossipError]:
         """Calls the function in each member that serves it.
 
         Returns the result or the error of each member, by its name.
         """
-        bridge, call = self._at_all(args, kwargs)
-        return await bridge.run(call)
-
-    # These encode the arguments in the caller's thread, and return the work for the app's loop.
-
-    def _at(self, member: str | Member, args: Any, kwargs: Any) -> _Work[R]:
         calls, data = self._features.running(Calls), self._spec.signature.encode(args, kwargs)
-        return calls.app.bridge, partial(calls.call, self._spec, data, member=checked_name(member))
+        return await calls.app.bridge.run(partial(calls.call_all, self._spec, data))
 
-    def _at_owner(self, args: Any, kwargs: Any) -> _Work[R]:
-        calls, signature = self._features.running(Calls), self._spec.signature
-        data = signature.encode(args, kwargs)
-        key = key_bytes(signature.first_argument(args, kwargs))
-        return calls.app.bridge, partial(calls.call, self._spec, data, key=key)
+    # These encode the arguments in the caller's thread, and leave the rest to the app's loop.
 
-    def _at_all(self, args: Any, kwargs: Any) -> _Work[dict[str, R | GossipError]]:
-        calls, data = self._features.running(Calls), self._spec.signature.encode(args, kwargs)
-        return calls.app.bridge, partial(calls.call_all, self._spec, data)
+    async def _await(self, member: str | None, args: Any, kwargs: Any) -> Any:
+        calls, spec = self._features.running(Calls), self._spec
+        call = (calls.stubs.get(spec.name) or calls.stub(spec)).prepare(member, args, kwargs)
+        if asyncio._get_running_loop() is calls.app.loop and (reply := call.send_now()) is not None:
+            try:
+                outcome: bytes | Exception = await reply
+            except GossipError as error:
+                outcome = error
+            except BaseException:
+                call.abandon()
+                raise
+            if call.receive(outcome):
+                return call.result
+        return await calls.app.bridge.run(partial(calls.call, call))
+
+    def _wait(self, member: str | None, args: Any, kwargs: Any) -> Any:
+        calls, spec = self._features.running(Calls), self._spec
+        call = (calls.stubs.get(spec.name) or calls.stub(spec)).prepare(member, args, kwargs)
+        return calls.app.bridge.block(call.send_for)
 
     def __repr__(self) -> str:
         return f"<Function {self._spec.name} of app {self._features.name}>"
@@ -100,16 +102,17 @@ class BlockingFunction(Generic[P, R]):
         self.__wrapped__ = aio.__wrapped__
 
     def at(self, member: str | Member, /, *args: P.args, **kwargs: P.kwargs) -> R:
-        bridge, call = self.aio._at(member, args, kwargs)
-        return bridge.wait(call)
+        result: R = self.aio._wait(checked_name(member), args, kwargs)
+        return result
 
     def at_owner(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
-        bridge, call = self.aio._at_owner(args, kwargs)
-        return bridge.wait(call)
+        result: R = self.aio._wait(None, args, kwargs)
+        return result
 
     def at_all(self, /, *args: P.args, **kwargs: P.kwargs) -> dict[str, R | GossipError]:
-        bridge, call = self.aio._at_all(args, kwargs)
-        return bridge.wait(call)
+        calls, spec = self.aio._features.running(Calls), self.aio._spec
+        data = spec.signature.encode(args, kwargs)
+        return calls.app.bridge.wait(partial(calls.call_all, spec, data))
 
     def __repr__(self) -> str:
         return repr(self.aio)

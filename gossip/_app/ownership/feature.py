@@ -73,6 +73,8 @@ class Ownership(Feature[None]):
 
     Attributes:
         view: the current view.
+        steady_view: the same, while `owns` is true for all keys in which this member ranks first
+            and it does not drain; else None.
         members: the other members.
         settled: whether all members have released to this one.
         dropped_at: when this member last learned that a peer had dropped it.
@@ -127,6 +129,7 @@ class Ownership(Feature[None]):
         self._refreshed = self._pass_on_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self.view = View({self._name: self._role} if self._takes_part else {})
+        self.steady_view: View | None = None
         self.settled = False
         self.dropped_at = 0.0
         self.waits = Waits(self._name, self.view)
@@ -180,9 +183,15 @@ class Ownership(Feature[None]):
         holds[held] -= 1
         if not holds[held]:
             del holds[held]
-            if held in self._releases.moved:
+            if held in self._releases.moved and not self._releases.is_held(*held):
                 del self._releases.moved[held]
                 self._refresh_soon()
+
+    def running(self, name: str) -> dict[bytes, int]:
+        """The table in which a feature counts the calls of each key of a group, by the group's
+        first name. Each key in it is held. When a call ends in another view than the `steady_view`
+        of its beginning, `hold` and `free` its key."""
+        return self._releases.running.setdefault(name, {})
 
     def add(self, name: str) -> None:
         """Serves one more name, as a group of its own. The new term makes the members that served
@@ -302,7 +311,7 @@ class Ownership(Feature[None]):
         return any(not self.view.servers(n).names and self._has_state(n, expected) for n in names)
 
     def close(self) -> None:
-        self.settled = False
+        self.settled, self.steady_view = False, None
         if self._timer is not None:
             self._timer.cancel()
 
@@ -312,7 +321,7 @@ class Ownership(Feature[None]):
         # A member that has never been active outranks no other.
         groups = () if (self.phase, phase) == ("starting", "draining") else self._role.groups
         self._role = Role(self._role.id, self._role.version + 1, phase, groups)
-        self._outdated = True
+        self._outdated, self.steady_view = True, None
         self.refresh()  # at once, so that peers get the status before later messages
 
     def _begin_term(self) -> None:
@@ -407,7 +416,7 @@ class Ownership(Feature[None]):
         active = self.view.active
         if not may_release():
             return False
-        await self.app.until(lambda: not any((n, key) in self._releases.holds for n in names))
+        await self.app.until(lambda: not any(self._releases.is_held(n, key) for n in names))
         for each in names:
             await self._send_key(each, key)
         self.refresh()
@@ -420,7 +429,7 @@ class Ownership(Feature[None]):
         """The pause between refreshes grows with the view, since each takes time for each member,
         and many members may start at once."""
         if not self._outdated:
-            self._outdated = True
+            self._outdated, self.steady_view = True, None
             self._set_timer(self._refreshed + len(self.members.known) * limits.REFRESH_SECONDS)
 
     def _set_timer(self, when: float) -> None:
@@ -459,6 +468,8 @@ class Ownership(Feature[None]):
         polls = strangers or any(each.peer is None for each in members.known.values())
         if polls or (not self.settled and self._refreshed < self._pass_on_at):
             self._set_timer(self._refreshed + limits.RECHECK_SECONDS)
+        is_unsteady = self._outdated or self.waits or self._added or self.phase == "draining"
+        self.steady_view = None if is_unsteady else self.view
         self.app.notify()
 
     def _select(self) -> None:

@@ -23,6 +23,7 @@ class Releases:
 
     Attributes:
         holds: counts the holds of each (name, key).
+        running: counts the calls of each key, by name. They hold their keys, too.
         moved: the held keys that another member owns now.
         receivers: the members for which `release` runs now, each with its `_standing`.
         again: set it to send the state to all members once more.
@@ -31,6 +32,7 @@ class Releases:
     def __init__(self, app: AppContext, release: Release, on_done: Callable[[], None]) -> None:
         self._app, self._release, self._on_done = app, release, on_done
         self.holds: dict[tuple[str, bytes], int] = {}
+        self.running: dict[str, dict[bytes, int]] = {}
         self.moved: dict[tuple[str, bytes], None] = {}
         self.receivers: dict[Member, object] = {}
         self.again = False
@@ -41,6 +43,9 @@ class Releases:
     @property
     def is_done(self) -> bool:
         return self._task is None and not self.moved
+
+    def is_held(self, name: str, key: bytes) -> bool:
+        return (name, key) in self.holds or key in self.running.get(name, ())
 
     def repeat(self, members: list[Member]) -> None:
         """Takes back the releases to these members, until they have got the state once more."""
@@ -54,7 +59,8 @@ class Releases:
         drains = view.roles[own].phase == "draining"
         if view is not self._view:
             self._view = view
-            self.moved = {at: None for at in self.holds if view.servers(at[0]).owner(at[1]) != own}
+            held = [*self.holds, *((n, key) for n, keys in self.running.items() for key in keys)]
+            self.moved = {at: None for at in held if view.servers(at[0]).owner(at[1]) != own}
         # If any of this changes, state that was sent may have gone to the wrong member.
         sessions = {(each.peer, each.epoch) for each in reachable if each.role.phase == "active"}
         basis = view.active, sessions, drains, syncs and view.id

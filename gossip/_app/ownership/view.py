@@ -6,13 +6,11 @@ from array import array
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Literal, NamedTuple, TypeAlias
-from uuid import UUID
 
 from xxhash import xxh3_64_intdigest
 
-from gossip._app import limits
 from gossip._core import heaviest
-from gossip.errors import ArgumentError, WrongTypeError
+from gossip._native.calls import key_bytes as key_bytes
 from gossip.members import encode_name
 
 Phase: TypeAlias = Literal["starting", "active", "draining", "client"]
@@ -38,24 +36,6 @@ class Role(NamedTuple):
 
     def serves(self, name: str) -> bool:
         return self.phase == "active" and any(name in group for group in self.groups)
-
-
-def key_bytes(key: object) -> bytes:
-    """Returns the bytes by which a key is hashed. Raises ArgumentError unless the key is a short
-    str, bytes or int, or a UUID, which is hashed like its text."""
-    if isinstance(key, str):
-        data = key.encode(errors="surrogatepass")
-    elif isinstance(key, int):
-        data = b"%d" % key
-    elif isinstance(key, bytes):
-        data = bytes(key)
-    elif isinstance(key, UUID):
-        data = str(key).encode()
-    else:
-        raise WrongTypeError(f"a key must be a str, bytes, int or UUID, not {type(key).__name__}")
-    if len(data) > limits.KEY_BYTES_MAX:
-        raise ArgumentError(f"a key must be at most {limits.KEY_BYTES_MAX} bytes, not {len(data)}")
-    return data
 
 
 @lru_cache(maxsize=1024)

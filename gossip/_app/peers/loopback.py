@@ -6,6 +6,7 @@ import asyncio
 import contextvars
 import itertools
 from collections.abc import Callable
+from typing import Any
 
 from gossip._app.messages import Peer
 from gossip.errors import GossipError, RequestError, TimeoutExpired
@@ -21,6 +22,7 @@ class Loopback:
     ) -> None:
         self.name, self.generation = name, generation
         self._deliver = deliver
+        self.on_request: Callable[[Any, int, bytes], None] = deliver
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.copy_context()  # handlers must not see the sender's context
         self._ids = itertools.count()
@@ -29,10 +31,10 @@ class Loopback:
     def send(self, data: bytes) -> None:
         self._loop.call_soon(self._deliver, self, None, data, context=self._context)
 
-    def request(self, data: bytes, timeout: float) -> asyncio.Future[bytes]:
-        id, response = next(self._ids), self._loop.create_future()
+    def request(self, data: bytes, timeout: float, future: Any = None) -> asyncio.Future[bytes]:
+        id, response = next(self._ids), future or self._loop.create_future()
         self._pending[id] = response, self._loop.call_later(timeout, self._expire, id)
-        self._loop.call_soon(self._deliver, self, id, data, context=self._context)
+        self._loop.call_soon(self.on_request, self, id, data, context=self._context)
         return response
 
     def reply(self, id: int, data: bytes, alone: bool = False) -> None:

@@ -1,0 +1,92 @@
+# What both sides of a call use.
+
+cdef Py_ssize_t KEY_BYTES_MAX = limits.KEY_BYTES_MAX
+cdef double WAIT_FRACTION = limits.WAIT_FRACTION, CLOCK_DRIFT = limits.CLOCK_DRIFT
+cdef double[11] BOUNDS = [0.0001, 0.00025, 0.001, 0.0025, 0.01, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0]
+cdef dict GLOBALS = globals()
+cdef object SYSTEM_CLOCK = monotonic if type(monotonic) is partial else None
+
+
+cdef double clock() except? -1:
+    """The only clock: the module's `monotonic`, which virtual time and tests can replace."""
+    cdef timespec now
+    if GLOBALS["monotonic"] is not SYSTEM_CLOCK:
+        return monotonic()
+    clock_gettime(GOSSIP_CLOCK, &now)
+    return now.tv_sec + now.tv_nsec * 1e-9
+
+
+cpdef bytes key_bytes(key):
+    cdef bytes data
+    if isinstance(key, str):
+        data = PyUnicode_AsEncodedString(key, NULL, "surrogatepass")
+    elif isinstance(key, int):
+        data = b"%d" % key
+    elif isinstance(key, bytes):
+        data = bytes(key)
+    elif isinstance(key, UUID):
+        data = str(key).encode()
+    else:
+        raise WrongTypeError(f"a key must be a str, bytes, int or UUID, not {type(key).__name__}")
+    if len(data) > KEY_BYTES_MAX:
+        raise ArgumentError(f"a key must be at most {KEY_BYTES_MAX} bytes, not {len(data)}")
+    return data
+
+
+@cython.internal
+cdef class Owners:
+    """Caches the `Servers` of one name for the latest view."""
+
+    cdef object name, view, names, seeds
+
+    cdef object owner_in(self, view, bytes key):
+        if view is not self.view:
+            servers = view.servers(self.name)
+            self.view, self.names, self.seeds = view, servers.names, servers.seeds
+        return self.names[heaviest(key, self.seeds)] if self.names else None
+
+
+@cython.final
+cdef class Histogram:
+    cdef long long[12] counts
+    cdef double total
+
+    cpdef add(self, double seconds):
+        cdef int index = 0
+        while index < 11 and BOUNDS[index] < seconds:
+            index += 1
+        self.counts[index] += 1
+        self.total += seconds
+
+    def snapshot(self):
+        found, count = {}, 0
+        for index in range(12):
+            count += self.counts[index]
+            found[str(BOUNDS[index]) if index < 11 else "+Inf"] = count
+        return found | {"sum": self.total}
+
+
+cdef class Places:
+    cdef Py_ssize_t least, most, size, size_max
+    cdef readonly Py_ssize_t running
+    cdef public bint is_awaited, overloaded
+
+    def __init__(self, places, more_places):
+        self.least, self.most, self.size_max = places, places + more_places, limits.WINDOW_BYTES
+
+    cpdef bint has_room(self) except -1:
+        return self.running < self.least or (self.running < self.most and self.size < self.size_max)
+
+    cpdef take(self, Py_ssize_t size):
+        self.running, self.size = self.running + 1, self.size + size
+
+    cpdef bint enter_now(self, Py_ssize_t size=0) except -1:
+        if self.is_awaited or not Places.has_room(self):
+            return False
+        Places.take(self, size)
+        return True
+
+    cpdef leave(self, Py_ssize_t size=0):
+        self.running, self.size = self.running - 1, self.size - size
+        if self.is_awaited:
+            self.schedule()

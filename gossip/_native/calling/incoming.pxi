@@ -1,0 +1,261 @@
+# A call in its receiver. Waits and errors are in functions/executor.py.
+
+cdef enum:          # how far a `Run` has come
+    ARRIVED
+    READ            # it counts among the server's `calls`
+    HOLDS           # it has a place and its key
+    RUNS
+    ENDED
+
+
+cdef class Service(Owners):
+    cdef public Py_ssize_t running, exceptions, waiting, waiting_bytes, refused
+    cdef public bint is_direct
+    cdef readonly object spec, group
+    cdef readonly Places queue
+    cdef readonly Histogram run_seconds
+    cdef object function, code, decode, encode
+    cdef dict keys
+    cdef bint is_async, has_dict
+    cdef Run unstarted  # the latest call that waits for its task, which no other may overtake
+
+    def __init__(self, spec, group, Places queue not None):
+        self.spec, self.function, self.code = spec, spec.name, spec.code
+        self.is_async, self.has_dict = spec.is_async, group.has_dict
+        self.decode, self.encode = spec.signature.decode, spec.signature.result.encode
+        self.group, self.name, self.keys = group, group.name, group.running
+        self.queue, self.run_seconds = queue, Histogram()
+
+
+cdef class Server:
+    cdef readonly dict served, holds, runs
+    cdef public Py_ssize_t calls
+    cdef object app, app_name, member, loop_time, ownership, threads, spawn, set_held
+    cdef Py_ssize_t ids
+    cdef double batch_seconds
+
+    def __init__(self, app, owners, threads, spawn, set_held):
+        self.app, self.app_name, self.member = app, app.name, app.local.name
+        self.loop_time, self.ownership, self.threads = app.loop.time, owners, threads
+        self.spawn, self.set_held = spawn, set_held
+        self.served, self.holds, self.runs = {}, {}, {}
+        self.batch_seconds = limits.BATCH_OF_CALLS_SECONDS
+
+    def on_request(self, peer, id, bytes data not None):
+        cdef list fields = read_fields(data)
+        if fields is None or self.app.closed:
+            return self.app.dispatch(peer, id, data)
+        cdef Run run = Run(self, peer, None, fields)
+        run.id, self.runs[run], self.app.dispatched_at = id, None, clock()
+        if run.is_direct and not run.served.is_async and self.threads.are_real:
+            if run.served.unstarted is None:
+                run.context = copy_context()
+                return run.context.run(run._start_in_thread)
+            run.served.unstarted = run
+        run.task = self.runs[run] = self.spawn(self.serve(run))
+
+
+cdef list read_fields(bytes data):
+    """The fields of a call, unless it needs the checks and conversions of a `Message`."""
+    if not data.startswith(HEAD):
+        return None
+    try:
+        fields = unpack(data)
+    except (TypeError, ValueError):
+        return None
+    _, name, arguments, by_key, timeout, chain, trace, start_by, overloaded = <list>fields
+    if type(name) is type(trace) is str and type(arguments) is type(chain) is bytes:
+        if type(by_key) is type(overloaded) is bool and type(timeout) is type(start_by) is float:
+            return fields
+    return None
+
+
+@cython.final
+cdef class Run:
+    cdef Server server
+    cdef readonly Service served
+    cdef readonly object peer, task, argument, outcome
+    cdef readonly bytes data, key, chain, refusal
+    cdef str trace
+    cdef readonly double timeout, start_by, deadline
+    cdef readonly bint overloaded
+    cdef public object arguments, callers
+    cdef public bint nested, is_direct
+    cdef object id, context
+    cdef object view    # in which it was admitted, if nothing else decided that
+    cdef list held
+    cdef bytes hold
+    cdef double began
+    cdef int step
+    cdef bint by_key
+
+    def __init__(self, Server server not None, peer, task, list fields not None):
+        (_, name, self.data, self.by_key, self.timeout, self.chain, self.trace, self.start_by,
+         self.overloaded) = fields
+        self.server, self.peer, self.task = server, peer, task
+        if server.app.serve and (served := server.served.get(name)) is not None:
+            self.served = served
+            self.is_direct = self.served.is_direct and (self.by_key or not self.served.has_dict)
+
+    cdef bytes read(self, double now):
+        """Checks and decodes the call. Returns None, or the response that refuses it."""
+        cdef Server server = self.server
+        cdef bint is_timely = now < self.start_by < now + self.timeout * (1 + WAIT_FRACTION) / 2
+        if self.served is None or not is_timely or self.timeout >= 1e6:
+            return server.refuse(self)
+        try:
+            args, kwargs = self.arguments = self.served.decode(self.data)
+            if args:
+                self.argument = args[0]
+            elif self.by_key or kwargs:
+                self.argument = self.served.spec.signature.first_argument(args, kwargs)
+            self.key = key_bytes(self.argument) if self.by_key else None
+            if (self.chain or self.overloaded) and (refusal := server.read_rest(self)):
+                return refusal
+        except ArgumentError as error:
+            return server.unreadable(error)
+        self.deadline, self.step = <double>server.loop_time() + self.timeout, READ
+        server.calls += 1
+        return None
+
+    cpdef bint begin_now(self) except -1:
+        if self.step >= HOLDS:
+            return True
+        cdef double now = clock()
+        if self.served is not None and self.served.unstarted is self:
+            self.served.unstarted = None
+        if self.step == ARRIVED:
+            self.refusal = self.refusal or self.read(now)
+        if self.refusal is not None or not (self.nested or self.enter_now(now)):
+            return False
+        self.begin()
+        return True
+
+    cdef bint enter_now(self, double now) except -1:
+        """Takes a place in the function's queue, if the call need not wait."""
+        cdef Server server = self.server
+        cdef Service served = self.served
+        if now >= min(self.start_by, <double>server.app.dispatched_at + server.batch_seconds):
+            return False
+        view = server.ownership.steady_view
+        if view is None or served.group.batches_in_flight:
+            view = None
+            if server.ownership.phase == "draining":
+                return False
+            if self.key is not None and not served.group.may_run(self.key):
+                return False
+        elif self.key is not None and served.owner_in(view, self.key) != server.member:
+            return False
+        if self.peer.congested or not Places.enter_now(served.queue):
+            return False
+        self.view = view
+        return True
+
+    cpdef begin(self):
+        cdef Server server = self.server
+        cdef Service served = self.served
+        self.held, self.step = [*self.callers] if self.callers else [], HOLDS
+        if self.key is not None:
+            served.keys[self.key] = served.keys.get(self.key, 0) + 1
+            self.hold, server.ids = PyBytes_FromFormat("%zd", server.ids), server.ids + 1
+            server.holds[self.hold] = served.group, self.key
+            self.held.append((server.app_name, served.function, self.key, server.member))
+            self.held.append((server.app_name, "", self.hold, server.member))
+            if served.has_dict:
+                served.group.begin_call(self.key)
+        if self.callers:
+            del self.held[:max(0, len(self.held) - 2 * limits.CALL_CHAIN_MAX)]
+        server.set_held(self.held)
+        if self.trace:
+            server.restore_trace(self.trace)
+        if self.arguments is None:
+            self.arguments = served.decode(self.data)
+
+    cpdef start(self):
+        if self.step == HOLDS:
+            self.step, self.began = RUNS, clock()
+            self.served.running += 1
+
+    cpdef bound(self):
+        return partial(self.served.code, *self.arguments[0], **self.arguments[1])
+
+    def call(self):
+        return PyObject_Call(self.served.code, tuple(self.arguments[0]), self.arguments[1])
+
+    cpdef stop(self):
+        if self.step == RUNS:
+            self.step = HOLDS
+            self.served.running -= 1
+            self.served.run_seconds.add(clock() - self.began)
+
+    cpdef end(self, bytes response):
+        cdef Server server = self.server
+        self.stop()
+        step, self.step = self.step, ENDED
+        try:
+            if step == HOLDS:
+                self.free()
+        finally:
+            self.task = self.arguments = self.outcome = self.context = self.data = None
+            if self.served is not None and self.served.unstarted is self:
+                self.served.unstarted = None
+            if READ <= step <= HOLDS:
+                server.calls -= 1
+                is_steady = server.ownership.steady_view is not None
+                if not (server.calls or is_steady) and server.ownership.phase == "draining":
+                    server.app.notify()
+            if step != ENDED and self.id is not None:
+                del server.runs[self]
+                if not server.app.closed:
+                    self.peer.reply(self.id, pack(response) if response else b"", not server.runs)
+
+    cdef int free(self) except -1:
+        cdef Service served = self.served
+        del self.held[:]
+        if not self.nested:
+            Places.leave(served.queue)
+        if self.key is not None:
+            del self.server.holds[self.hold]
+            if count := served.keys[self.key] - 1:
+                served.keys[self.key] = count
+            else:
+                del served.keys[self.key]
+            if served.has_dict:
+                served.group.end_call(self.key, self.argument)
+            if self.server.ownership.view is not self.view:
+                served.group.free(self.key)
+        return 0
+
+    # A plain function needs no task, unless it must wait, raises, or returns a coroutine. These
+    # steps run on the loop, in the context of the call.
+
+    def _start_in_thread(self):
+        try:
+            begun = self.begin_now()
+        except BaseException:
+            self.end(b"")
+            raise
+        if not begun:
+            self.served.unstarted = self
+            return self.continue_in_task()
+        self.start()
+        try:
+            self.server.threads.start(self.bound(), partial(self.context.run, self._finish))
+        except Exception:  # the task tries again, and says what is wrong
+            self.continue_in_task()
+
+    def _finish(self, value, error):
+        response = b""
+        if error is None and not isinstance(value, CoroutineType):
+            try:
+                response = self.served.encode(value, RETURNED)
+            except ArgumentError as problem:
+                error = problem
+        if response or self.server.app.closed:
+            return self.end(response)
+        self.outcome = value, error
+        self.continue_in_task()
+
+    cdef object continue_in_task(self):
+        self.task = self.server.runs[self] = self.server.spawn(self.server.serve(self))
+        self.task.add_done_callback(lambda _: self.end(b""))  # it may be cancelled before it starts

@@ -1,0 +1,132 @@
+# A call in its caller. Waits, retries and errors are in functions/feature.py.
+
+cdef class Receiver:
+    cdef public double _measured, _offset
+    cdef public bint has_clock
+    cdef public dict windows
+
+    cpdef double clock_at(self, double now) except? -1:
+        return now + self._offset - (now - self._measured) * CLOCK_DRIFT
+
+    cpdef list fields(self, name, data, key, chain, trace, double now, double left):
+        cdef double start_by = Receiver.clock_at(self, now) + left * WAIT_FRACTION
+        cdef Places window = self.windows[name]
+        return [name, data, key is not None, left, chain, trace, start_by, window.overloaded]
+
+
+@cython.final
+cdef class Stub(Owners):
+    cdef readonly object spec
+    cdef readonly Histogram seconds
+    cdef object calls, app, local, local_name, ownership, encode, decode, get_held, get_trace
+    cdef dict peers, callees
+    cdef double timeout
+    cdef bint has_detours
+
+    def __init__(self, calls, spec, get_held, get_trace):
+        self.app, self.peers, self.callees = calls.app, calls.peers, calls.callees
+        self.local, self.local_name = self.app.local, self.app.local.name
+        self.spec, self.name, self.timeout = spec, spec.name, spec.timeout
+        self.encode, self.decode = spec.signature.encode, spec.signature.result.decode
+        self.get_held, self.get_trace, self.has_detours = get_held, get_trace, spec.failover
+        self.calls, self.ownership, self.seconds = calls, calls.ownership, Histogram()
+
+    def prepare(self, member, tuple args, dict kwargs, bytes data=None):
+        cdef Outgoing call = Outgoing.__new__(Outgoing)
+        call.stub, call.member, call.data = self, member, data or self.encode(args, kwargs)
+        if member is None:
+            first = args[0] if args else self.spec.signature.first_argument(args, kwargs)
+            call.key = key_bytes(first)
+        return call
+
+
+@cython.final
+cdef class Outgoing:
+    cdef readonly Stub stub
+    cdef readonly bytes data, key
+    cdef readonly double deadline, sent
+    cdef readonly object member, changed, callee, result
+    cdef public object peer, outcome
+    cdef object waiter, context     # of a thread that waits
+    cdef Places window
+    cdef bint counted
+
+    cpdef begin(self):
+        if not self.deadline:
+            self.sent = clock()
+            self.deadline = self.sent + self.stub.timeout
+
+    cpdef count(self):
+        if not self.counted:
+            self.counted = True
+            self.stub.seconds.add(clock() - (self.deadline - self.stub.timeout))
+
+    cpdef send_now(self, future=None):
+        cdef Stub stub = self.stub
+        self.begin()
+        target = self.member or stub.owner_in(stub.ownership.view, self.key)
+        peer = stub.local if target == stub.local_name else stub.peers.get(target)
+        if peer is None or target in stub.app.silent or peer.congested or stub.get_held():
+            return None
+        cdef Receiver callee = <Receiver?>stub.callees[target]
+        cdef Places window = callee.windows.get(stub.name) or callee.window(stub.spec)
+        if stub.has_detours or not callee.has_clock or type(trace := stub.get_trace()) is not str:
+            return None
+        if not Places.enter_now(window, len(self.data)):
+            return None
+        self.window, self.peer, self.callee, self.changed = window, peer, callee, stub.app.changed
+        fields = Receiver.fields(
+            callee, stub.name, self.data, self.key, b"", trace, self.sent, stub.timeout
+        )
+        fields.insert(0, KIND)
+        return peer.request(pack(fields), stub.timeout, future)
+
+    cpdef abandon(self):
+        self.receive(None)
+        self.count()
+
+    cpdef bint receive(self, outcome) except -1:
+        window, self.window, self.waiter = self.window, None, None
+        if window is not None:
+            Places.leave(window, len(self.data))
+        try:
+            response = unpack(outcome) if type(outcome) is bytes else None
+            if type(response) is bytes and (<bytes>response).startswith(RETURNED):
+                self.result = self.stub.decode(response, 1)
+                self.count()
+                return True
+        except (TypeError, ValueError, ArgumentError):
+            pass  # `Calls.call` reads it again, and says what is wrong
+        self.outcome = outcome
+        return False
+
+    # For a thread that waits. The session completes this object like a future, so the thread wakes
+    # without a task, and without another turn of the loop.
+
+    def send_for(self, waiter):
+        self.waiter, self.context, waiter.on_cancel = waiter, copy_context(), self.abandon
+        try:
+            if self.send_now(self) is None:
+                self._complete(None)
+        except BaseException as error:
+            self.abandon()
+            waiter.fail(error)
+
+    def done(self):
+        return self.waiter is None
+
+    def set_result(self, outcome):
+        self.context.run(self._complete, outcome)
+
+    def set_exception(self, error):
+        self.set_result(error)
+
+    def exception(self):
+        return self.outcome
+
+    def _complete(self, outcome):
+        waiter = self.waiter
+        if self.receive(outcome):
+            waiter.finish(self.result)
+        else:
+            waiter.begin(partial(self.stub.calls.call, self))

@@ -1,0 +1,133 @@
+import asyncio
+from collections.abc import Callable
+from typing import Any, final
+
+from typing_extensions import disjoint_base
+
+def key_bytes(key: object) -> bytes:
+    """Returns the bytes by which a key is hashed. Raises ArgumentError unless the key is a short
+    str, bytes or int, or a UUID, which is hashed like its text."""
+
+@final
+class Histogram:
+    """Counts durations, in seconds, in fixed buckets."""
+
+    def add(self, seconds: float) -> None: ...
+    def snapshot(self) -> dict[str, float]:
+        """The cumulative count for each bucket's upper bound, and the "sum" of all durations."""
+
+@disjoint_base
+class Places:
+    """The base of `CallQueue`. While `is_awaited`, `leave` calls the subclass's `schedule`."""
+
+    running: int
+    is_awaited = overloaded = False
+    def __init__(self, places: int, more_places: int) -> None: ...
+    def has_room(self) -> bool: ...
+    def take(self, size: int) -> None: ...
+    def enter_now(self, size: int = 0) -> bool: ...  # takes a place if that needs no wait
+    def leave(self, size: int = 0) -> None: ...
+
+@disjoint_base
+class Receiver:
+    """The base of `Callee`. `fields` are those of `function.call`, which times out in `left`."""
+
+    _measured = _offset = 0.0
+    has_clock: bool
+    windows: dict[str, Any]
+    def clock_at(self, now: float) -> float: ...
+    def fields(
+        self, name: str, data: bytes, key: object, chain: bytes, trace: str, now: float, left: float
+    ) -> list[object]: ...
+
+@final
+class Stub:
+    """One function of a running app, for its callers."""
+
+    spec: Any
+    seconds: Histogram
+    def __init__(self, calls: Any, spec: Any, get_held: object, get_trace: object) -> None: ...
+    def prepare(self, member: str | None, args: Any, kwargs: Any, data: Any = None) -> Outgoing:
+        """A call to `member`, or else to the owner of its key. `data` has encoded arguments."""
+
+@final
+class Outgoing:
+    """One call in its caller. `send_now` sets `peer`, `callee`, `sent` and the app's event
+    `changed`. `outcome` is the reply or the error of that attempt, if it brought no `result`."""
+
+    stub: Stub
+    data: bytes
+    key: bytes | None
+    member: str | None
+    deadline = sent = 0.0
+    peer: Any
+    callee: Any
+    changed: asyncio.Event
+    outcome: bytes | Exception
+    result: Any
+    def begin(self) -> None: ...  # sets the deadline, once
+    def count(self) -> None: ...  # records the duration, once
+    def send_now(self, future: Any = None) -> asyncio.Future[bytes] | None:
+        """Sends the call, unless it is nested or must wait. `receive` or `abandon` must follow."""
+    def receive(self, outcome: bytes | Exception) -> bool: ...  # whether it has a `result`
+    def abandon(self) -> None: ...
+    def send_for(self, waiter: Any) -> None:
+        """Makes the whole call for the thread that waits in a `LoopCall`."""
+    def done(self) -> bool: ...
+    def set_result(self, outcome: bytes) -> None: ...
+    def set_exception(self, error: Exception) -> None: ...
+    def exception(self) -> object: ...
+
+@disjoint_base
+class Service:
+    """The base of `Served`. `is_direct`: a call for a key need not go through `Group.run`."""
+
+    running = exceptions = waiting = waiting_bytes = refused = 0
+    is_direct: bool
+    run_seconds: Histogram
+    spec: Any
+    group: Any
+    queue: Any
+    def __init__(self, spec: Any, group: Any, queue: Places) -> None: ...
+
+@disjoint_base
+class Server:
+    """The base of `Executor`, whose public methods it calls. `calls` is how many run or wait, and
+    `holds` has the group and the key of each running call, by its ID."""
+
+    served: dict[str, Any]
+    holds: dict[bytes, tuple[Any, bytes]]
+    calls: int
+    runs: dict[Run, asyncio.Task[bytes] | None]  # those that `on_request` has taken
+    def __init__(self, app: Any, owners: Any, threads: Any, spawn: Any, set_held: Any) -> None: ...
+    def on_request(self, peer: Any, id: int, data: bytes) -> None:
+        """Takes a call in today's form, and passes any other request to `AppContext.dispatch`."""
+
+@final
+class Run:
+    """One call in its receiver. `outcome` has the value and the error of a plain function that
+    has run without a task. `served` is None if the function is unknown."""
+
+    served: Any
+    peer: Any
+    task: asyncio.Task[Any]
+    data = chain = b""
+    timeout = start_by = deadline = 0.0
+    overloaded = nested = is_direct = False
+    key: bytes | None
+    argument: object
+    arguments: object
+    callers: tuple[Any, ...]
+    refusal: bytes | None
+    outcome: tuple[Any, BaseException | None] | None
+    def __init__(self, server: Server, peer: Any, task: object, fields: list[Any]) -> None: ...
+    def begin_now(self) -> bool:
+        """Reads the call, and begins it unless it must wait or has a `refusal`."""
+    def begin(self) -> None:
+        """For a call that has a place: holds its key, and sets the context's variables."""
+    def start(self) -> None: ...  # counts the function as running, until `stop`
+    def stop(self) -> None: ...
+    def bound(self) -> Callable[[], Any]: ...
+    def call(self) -> Any: ...
+    def end(self, response: bytes) -> None:
+        """Undoes each step, and replies if `on_request` took the call. b"" says that it failed."""

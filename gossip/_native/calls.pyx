@@ -1,0 +1,37 @@
+"""The bookkeeping of each call of a remote function (see gossip/_app/functions).
+
+One `Outgoing` in the caller and one `Run` in the receiver take a call that need not wait from its
+beginning to its end. Waits, retries and errors are in Python, which continues from the same object.
+docs/internals/protocol/app.md specifies the message.
+
+Any thread may call `key_bytes` and `Stub.prepare`, and read a counter. All else runs on the loop.
+"""
+
+cimport cython
+from cpython.bytes cimport PyBytes_FromFormat
+from cpython.object cimport PyObject_Call
+from cpython.unicode cimport PyUnicode_AsEncodedString
+from posix.time cimport clock_gettime, timespec
+
+cdef extern from "system.h":
+    int GOSSIP_CLOCK
+
+cdef object copy_context, partial, CoroutineType, UUID, limits, heaviest, pack, unpack
+from contextvars import copy_context
+from functools import partial
+from types import CoroutineType
+from uuid import UUID
+
+from gossip._app import limits
+from gossip._core import heaviest
+from gossip._io.clock import monotonic
+from gossip._native.values import pack, unpack
+from gossip.errors import ArgumentError, WrongTypeError
+
+cdef str KIND = "function.call"
+cdef bytes HEAD = b"\x99" + pack(KIND)          # an array of the kind and eight fields
+cdef bytes RETURNED = b"r"                      # see responses.py
+
+include "calling/basics.pxi"    # the clock, keys, durations, and the places of a queue
+include "calling/outgoing.pxi"  # a call in its caller
+include "calling/incoming.pxi"  # a call in its receiver

@@ -201,6 +201,9 @@ REFUSED_SECONDS: Final = 0.05
 SLICE_SECONDS: Final = 0.001
 """How long a handover keeps the event loop at a time; four times as long if that is very busy."""
 
+PAUSES_FRACTION: Final = 0.1
+"""The part of the time for a stop, at most 2 s, that a handover may pause for calls."""
+
 WINDOW_SECONDS: Final = 0.005
 BATCHES_MAX: Final = 256
 """A receiver gets one more batch for each 5 ms that it has not confirmed the oldest, up to 256."""

@@ -328,3 +328,27 @@ async def test_entries_move_in_slices_between_which_the_loop_runs(world, monkeyp
     await pool.stop(old)
     assert heirs[0].rooms | heirs[1].rooms == rooms
     assert sum(len(each.rooms) for each in heirs) == 100
+
+
+@pytest.mark.parametrize(
+    ("called", "drain_timeout", "pauses"), [(False, 20, 0), (True, 20, 1), (True, 5, 0.5)]
+)
+@gossip.sim.test(seeds=1)
+async def test_a_handover_pauses_for_calls_but_only_for_a_tenth_of_the_time_of_a_stop(
+    world, monkeypatch, called, drain_timeout, pauses
+):
+    monkeypatch.setattr(limits, "SLICE_SECONDS", 0)
+    monkeypatch.setattr(limits, "BATCH_ENTRIES", 1)  # two slices for each entry, and 5 ms for each
+    monkeypatch.setattr(limits, "DRAIN_SECONDS", drain_timeout)
+    world.network(delay=(0.00001, 0.00001))
+    pool = Pool(world, rooms_of(Room))
+    old, heir = await pool.add(2)
+    await asyncio.sleep(2)
+    old.rooms |= {str(number): Room() for number in range(100)}
+    if called:
+        await on(heir, heir.say.at(old.name, "0", "hi"))
+    began, stop = world.now, asyncio.create_task(pool.stop(old))
+    while len(heir.rooms) < 100:
+        await asyncio.sleep(0.01)
+    assert world.now - began == pytest.approx(pauses, abs=0.1)
+    await stop

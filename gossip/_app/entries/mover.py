@@ -23,6 +23,7 @@ from gossip._app.entries.parts import Parts
 from gossip._app.entries.receivers import Receivers
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
+from gossip._io.clock import monotonic
 from gossip.errors import RequestError, TimeoutExpired
 
 
@@ -104,7 +105,12 @@ class Mover:
 
     async def _work(self) -> None:
         """Works in short slices. If others keep the loop busy, the slices are longer, so that the
-        entries still move in time."""
+        entries still move in time.
+
+        A call takes 10 to 30 turns of the loops, and would wait for a slice in each. So while calls
+        arrive, a pause follows each slice. All pauses take a small part of the time for a stop."""
+        drain_seconds = self._app.node.config.drain_timeout or limits.DRAIN_SECONDS
+        spare = min(drain_seconds, limits.DRAIN_SECONDS) * limits.PAUSES_FRACTION
         pause, seconds = limits.WINDOW_SECONDS, limits.SLICE_SECONDS
         try:
             while self._unsorted or self._queues:
@@ -113,7 +119,9 @@ class Mover:
                     pause = limits.WINDOW_SECONDS
                 if worked:
                     began = time.perf_counter()
-                    await asyncio.sleep(0)
+                    yields = spare > 0 and monotonic() < self._app.dispatched_at + 1
+                    await asyncio.sleep(limits.WINDOW_SECONDS if yields else 0)
+                    spare -= time.perf_counter() - began if yields else 0
                     is_busy = time.perf_counter() > began + 50 * limits.SLICE_SECONDS
                     seconds = limits.SLICE_SECONDS * (4 if is_busy else 1)
                 elif self._queues:

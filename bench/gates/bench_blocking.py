@@ -11,6 +11,7 @@ import os
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from statistics import median
 from typing import Any
@@ -43,12 +44,16 @@ def store() -> Iterator[Any]:
         yield client
 
 
-def cost_of(call: Callable[[], object], pid: int) -> float:
+def cost_of(call: Callable[[], object], pid: int, pool: ThreadPoolExecutor, threads: int) -> float:
     """Processor time of this process and the server's for one call, in ns."""
+
+    def caller(count: int) -> None:
+        for _ in range(count):
+            call()
+
     before = time.process_time_ns() + lab.cpu_ns(pid)
-    for _ in range(100):
-        call()
-    return (time.process_time_ns() + lab.cpu_ns(pid) - before) / 100
+    [*(map if threads == 1 else pool.map)(caller, [160 // threads] * threads)]
+    return (time.process_time_ns() + lab.cpu_ns(pid) - before) / 160
 
 
 def intervals_of(call: Callable[[], object]) -> float:
@@ -61,17 +66,22 @@ def intervals_of(call: Callable[[], object]) -> float:
     return median(times) / INTERVAL
 
 
+@pytest.mark.parametrize(("name", "threads"), [("blocking_call", 1), ("blocking_call_8", 8)])
 def test_the_processor_time_of_a_blocking_call(
-    server: lab.Node, store: Any, benchmark: Any, figures: Figures
+    name: str, threads: int, server: lab.Node, store: Any, benchmark: Any, figures: Figures
 ) -> None:
-    pid, ratios = store.info("server")["process_id"], []
+    pid = store.info("server")["process_id"]
+    ratios: list[float] = []
     lab.pin(pid, {lab.NODE_CORE})
+    lab.pin(server.pid, {lab.NODE_CORE})
 
     def measure() -> None:
-        ratios.append(cost_of(call, server.pid) / cost_of(partial(store.incr, "count"), pid))
+        ours = cost_of(call, server.pid, pool, threads)
+        ratios.append(ours / cost_of(partial(store.incr, "count"), pid, pool, threads))
 
-    benchmark.pedantic(measure, rounds=21)
-    figures.put("blocking_call", median(ratios))
+    with ThreadPoolExecutor(threads) as pool:
+        benchmark.pedantic(measure, rounds=21)
+    figures.put(name, median(ratios))
 
 
 def test_a_call_seldom_waits_for_the_gil_of_its_owner(

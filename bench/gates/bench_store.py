@@ -1,10 +1,12 @@
 """A call whose entry is in a store, beside INCR on Redis with an append-only file.
 
-Three workers call 200 keys. Each figure is the processor time of all processes, with the servers.
+Three workers call 200 keys, or one client calls them at one worker. Each figure is the processor
+time of all processes, with the servers.
 """
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import sqlite3
@@ -12,6 +14,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
+from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -26,7 +29,7 @@ from gossip._app.values.codec import pack
 from tests.support.postgres import Postgres
 
 ROUNDS = 9
-LOADS = {"alone": (1, 1, 150), "48": (3, 16, 15)}  # workers, clients in each, calls of each
+LOADS = {"48": (3, 16, 15)}  # workers, clients in each, calls of each
 MANY = 1_000_000
 
 
@@ -97,9 +100,7 @@ def cost(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[str, st
         yield measure
 
 
-@pytest.mark.parametrize(
-    ("pool", "load"), [("folder", "alone"), ("folder", "48"), ("postgres", "48")]
-)
+@pytest.mark.parametrize(("pool", "load"), [("folder", "48"), ("postgres", "48")])
 def test_a_stored_call_costs_about_as_much_as_one_to_redis(
     pool: str, load: str, cost: Any, benchmark: Any, figures: Figures, extra: dict[str, Any]
 ) -> None:
@@ -111,6 +112,33 @@ def test_a_stored_call_costs_about_as_much_as_one_to_redis(
     figures.put(f"store_{pool}_{load}", median(ours / theirs for ours, theirs in rounds))
     ours, theirs = map(median, zip(*rounds, strict=True))
     extra[f"store_{pool}_{load}"] = {"gossip": ours, "redis": theirs}
+
+
+def test_one_stored_call_at_a_time_from_another_process(
+    tmp_path: Path, benchmark: Any, figures: Figures
+) -> None:
+    key = base64.b64encode(os.urandom(32)).decode()
+    with ExitStack() as stack:
+        port = stack.enter_context(redis_server("--appendonly", "yes", "--dir", str(tmp_path)))
+        with redis.Redis("127.0.0.1", port) as connection:
+            redis_pid = connection.info("server")["process_id"]
+        owner = Worker({"folder": {"store": str(tmp_path / "store"), "key": key}})
+        stack.callback(owner.kill)
+        seeds = [f"127.0.0.1:{owner.port['folder']}"]
+        client = Worker({"folder": {"seeds": seeds, "key": key}, "redis": port})
+        stack.callback(client.kill)
+
+        def cost(pool: str, server: int) -> float:
+            lab.pin(server, {lab.NODE_CORE})
+            before = lab.cpu_ns(client.pid) + lab.cpu_ns(server)
+            client.begin(pool, 1, 320)
+            client._answer()
+            return lab.cpu_ns(client.pid) + lab.cpu_ns(server) - before
+
+        ours, theirs = partial(cost, "folder", owner.pid), partial(cost, "redis", redis_pid)
+        ratios: list[float] = []
+        benchmark.pedantic(lambda: ratios.append(ours() / theirs()), rounds=21)
+    figures.put("store_folder_remote", median(ratios))
 
 
 def add_rows(folder: Path, count: int) -> None:

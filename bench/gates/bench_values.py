@@ -1,4 +1,4 @@
-"""One call of a remote function at a time, beside the same value through Redis and back.
+"""Calls of a remote function, one at a time or 32 in flight, beside the same through Redis.
 
 Each figure is the processor time of both processes. Ours has TLS, and Redis has none. Redis gets
 INCR for the int, and else SET with GET, with msgspec's msgpack or pydantic's JSON.
@@ -27,20 +27,24 @@ from bench.reports.topic_times import redis_server
 from bench.support import lab
 from bench.support.figures import Figures
 
-CALLS = {"int": 200, "dataclasses": 30, "models": 30, "floats": 3}
+CALLS = {"int": 200, "int_32": 10, "dataclasses": 30, "models": 30, "floats": 3}
 ROUNDS = 41
 
 Call = Callable[[], Awaitable[object]]
 Measures = Callable[[str], list[Callable[[], float]]]
 
 
-async def cost_of(call: Call, count: int, server: int) -> float:
+async def cost_of(call: Call, count: int, server: int, in_flight: int) -> float:
     """Processor time of this process and the server's for one call, in ns."""
+
+    async def caller() -> None:
+        for _ in range(count):
+            await call()
+
     await call()
     before = time.process_time_ns() + lab.cpu_ns(server)
-    for _ in range(count):
-        await call()
-    return (time.process_time_ns() + lab.cpu_ns(server) - before) / count
+    await asyncio.gather(*(caller() for _ in range(in_flight)))
+    return (time.process_time_ns() + lab.cpu_ns(server) - before) / (count * in_flight)
 
 
 def through_redis(client: Any, name: str) -> Call:
@@ -75,16 +79,15 @@ def measures() -> Iterator[Measures]:
     stack, runner = AsyncExitStack(), asyncio.Runner(loop_factory=uvloop.new_event_loop)
     with lab.running(server), redis_server() as port, runner:
 
-        def measure(call: Call, count: int, pid: int) -> float:
-            return runner.run(cost_of(call, count, pid))
+        def both(row: str) -> list[Callable[[], float]]:
+            def measure(call: Call, pid: int) -> float:
+                return runner.run(cost_of(call, CALLS[row], pid, int(in_flight or 1)))
 
-        def both(name: str) -> list[Callable[[], float]]:
+            name, _, in_flight = row.partition("_")
             ours = partial(ECHOES[name].at_owner, "home", VALUES[name][1])
             assert runner.run(ours()) == VALUES[name][1]
-            return [
-                partial(measure, ours, CALLS[name], server.pid),
-                partial(measure, through_redis(client, name), CALLS[name], redis_pid),
-            ]
+            theirs = through_redis(client, name)
+            return [partial(measure, ours, server.pid), partial(measure, theirs, redis_pid)]
 
         try:
             client, redis_pid = runner.run(connect(stack, server.port, port))

@@ -1,7 +1,8 @@
 """A worker of README's counter on uvloop, which makes calls when its standard input says so.
 
-Its argument is a JSON object: for each pool its store and its seeds, and for "redis" a port. It
-prints the ports of its nodes, and then answers each line of [pool, clients, calls of each].
+Its argument is a JSON object: for each pool the settings of its node, and for "redis" a port. It
+prints the ports of its nodes, and then answers each line of [pool, clients, calls of each]. A node
+without a store only calls.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ async def main(pools: dict[str, Any]) -> None:
             await stack.enter_async_context(node)
             app, calls[name], dicts[name] = counter()
             began, processor = time.perf_counter(), time.process_time()
-            await stack.enter_async_context(app.run(node))
+            await stack.enter_async_context(app.run(node, serve="store" in settings))
             count = await calls[name]("page0")
             first_call[name] = count, time.perf_counter() - began, time.process_time() - processor
             ports[name] = node.address.port

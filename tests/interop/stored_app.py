@@ -3,6 +3,8 @@
 `GET /KIND/KEY/NUMBER` makes one call of tests/support/entry_history.py, and returns its outcome.
 """
 
+import asyncio
+import inspect
 import json
 import os
 import random
@@ -18,6 +20,8 @@ from tests.support.waiting import stall, until
 socket.gethostname = lambda: Path.cwd().name  # a network namespace has no host name of its own
 MEMBERS = int(os.environ.get("MEMBERS_AT_START", "1"))
 SETTINGS = json.loads(os.environ.get("NODE_SETTINGS", "{}"))
+HAS_OPTION = "failover" in inspect.signature(gossip.App.function).parameters
+OPTION = {"failover": True} if HAS_OPTION and "FAILOVER" in os.environ else {}
 lists: dict[str, list[int]] = {}
 
 
@@ -54,10 +58,25 @@ def report_start(node):
     Path(f"{os.getpid()}.draft").rename(f"{os.getpid()}.worker")
 
 
+def add_job(site):
+    @site.every(1, **OPTION)
+    async def tick(slot) -> None:
+        with Path("slots").open("a") as file:
+            print(slot.timestamp(), file=file)
+
+
+def block_on_request():
+    while Path("blocked").exists():
+        stall(0.05)
+    asyncio.get_running_loop().call_later(0.1, block_on_request)
+
+
 def asgi():
     site, nodes = gossip.App("site"), []
+    if "FAILOVER" in os.environ:
+        add_job(site)
 
-    @site.function(handover=lists, timeout=3)
+    @site.function(handover=lists, timeout=3, **OPTION)
     async def change(key: str, kind: str, number: int) -> list[int]:
         return act(key, kind, number)
 
@@ -82,6 +101,7 @@ def asgi():
             await until(lambda: len(node.alive()) >= MEMBERS, None, every=0.05)
             async with site.run(node):
                 nodes.append(node)
+                block_on_request()
                 await send({"type": "lifespan.startup.complete"})
                 report_start(node)
                 await receive()

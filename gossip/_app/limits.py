@@ -190,10 +190,9 @@ BUSY_SECONDS: Final = 60.0
 Otherwise it would be dropped again while it returns, for as long as it is busy."""
 
 READY_ANSWERS: Final = 20
-"""How often in a row a late member must answer in time, before `failover` uses it again."""
-
 NO_FAILOVER_SECONDS: Final = 30.0
-"""How long a member passes over no late member, once it has found that most members are late."""
+"""For `failover`: how often in a row a late member must answer in time, and how long a member
+passes over no late one once most members are late."""
 
 REFUSED_SECONDS: Final = 0.05
 """The pause before a refused batch, ask or call is repeated."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
+from functools import partial
 from typing import Any, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
 from gossip._app import app
@@ -116,15 +117,8 @@ class App:
         failover: bool = False,
     ) -> Callable[[Job], Job]:
         twin: Any = getattr(group, "_async", group)
-        return self._twin.every(
-            when,
-            timezone=timezone,
-            grace=grace,
-            overlap=overlap,
-            group=twin,
-            timeout=timeout,
-            failover=failover,
-        )
+        every = partial(self._twin.every, when, timezone=timezone, grace=grace, overlap=overlap)
+        return every(group=twin, timeout=timeout, failover=failover)
 
     def limit(
         self, name: str, limit: int, *, per: float, timeout: float = 2.0, fail_open: bool = False

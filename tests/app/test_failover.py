@@ -308,3 +308,17 @@ async def test_a_blocking_app_has_the_option(world):
 def test_a_job_with_a_group_refuses_the_option():
     with pytest.raises(gossip.ArgumentError, match="a job with a group has no failover"):
         gossip.App("test").every(1, group=lambda node: None, failover=True)(lambda: None)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_host_is_cut_off_from_the_store_until_the_world_heals(world):
+    pool = Pool(world, declare)
+    host = pool.start()
+    with pytest.raises(gossip.StateError, match="no node of this world has opened a store"):
+        world.block_store(host)
+    await world.until(lambda: pool.workers)
+    world.block_store(host, rejects=True)
+    with pytest.raises(gossip.UnavailableError, match="connection refused"):
+        await pool.workers[host.name].read()
+    world.heal()
+    assert await pool.workers[host.name].read() == (host.name, 0)

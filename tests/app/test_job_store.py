@@ -10,7 +10,7 @@ from gossip._app.ownership.view import Servers
 from gossip._store.model import model_at
 from tests.app.jobs import STORE, Job
 from tests.app.pool import on
-from tests.app.site import block_loop
+from tests.app.site import block_loop, cut
 
 
 def is_each_slot_once(job, period):
@@ -141,4 +141,17 @@ async def test_the_job_of_a_crashed_worker_does_not_wait_for_a_blocked_one(world
     job.pool.kill(crashed)
     assert await job.next_run(within=5) is successor
     await asyncio.sleep(20)
+    assert is_each_slot_once(job, 2)
+
+
+@gossip.sim.test(seeds=1)
+async def test_the_job_of_a_crashed_worker_goes_on_beside_a_cut_link(world):
+    job = Job(world, 2, store=STORE)
+    workers = {each.name: each for each in await job.pool.add(4)}
+    await job.next_run()
+    crashed, successor, _, other = map(workers.get, Servers(workers).ranking(b"report"))
+    cut(world, successor.host, other.host)
+    job.pool.kill(crashed)
+    assert await job.next_run(within=5) is successor
+    await asyncio.sleep(6)
     assert is_each_slot_once(job, 2)

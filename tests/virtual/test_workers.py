@@ -268,3 +268,15 @@ async def test_in_a_pool_that_starts_at_once_not_every_node_compares_with_every_
     await asyncio.sleep(2)
     assert all(node.state.ready for node in nodes)
     assert sum(node.stats().serf["record_comparisons"] for node in nodes) < size * size / 2
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_leave_reaches_members_that_get_no_udp(world):
+    hosts, network = await pool(world, 4), world._network
+    numbers = [number for host in hosts for number in network.numbers_of(host)]
+    async with gossip.Node("leaver", seeds=["web-0"]) as node:
+        await world.until(lambda: all(len(host.node.alive()) == 5 for host in hosts))
+        for number in numbers:
+            network.engine.link(max(numbers) + 1, number, datagrams=False)
+        await node.leave()
+        assert {host.node.member("leaver").status for host in hosts} == {"left"}

@@ -1,8 +1,8 @@
 """Direct leave: in a small pool, a leaving `Node` notifies each member with a push/pull.
 
 A leave by gossip takes two seconds, because it is not acknowledged. It also misses members that
-join meanwhile, and members that have just left but still run, which would tell new nodes that this
-one is alive. Both kinds would report a crash when this node closes.
+UDP does not reach, that join meanwhile, or that have just left but still run, and would tell new
+nodes that this one is alive. A failure would then be reported when this node closes.
 
 Go members and release 0.1 treat a leave as a failure unless the leave intent arrives first, so they
 only get the gossip.
@@ -11,7 +11,7 @@ only get the gossip.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Container, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -32,12 +32,11 @@ class Leave:
         self._dials: dict[str, asyncio.Future[int]] = {}
 
     async def by_gossip(self) -> None:
-        """Runs Serf's full leave, then notifies the members that the gossip may have missed."""
-        before = {member.name for member in self._others() or ()}
+        """Runs Serf's full leave, then notifies each member, because the gossip may be lost."""
         await self._driver.submit(self._serf.leave)
         with suppress(TimeoutError):
             async with stall_tolerant_timeout(limits.DIRECT_LEAVE_SECONDS):
-                await self._notify_all(but=before)
+                await self._notify_all()
 
     async def quickly(self) -> None:
         """Returns as soon as all members know of the leave; never slower than `by_gossip`."""
@@ -75,23 +74,20 @@ class Leave:
         sends_query = counts["queries_running"] and counts["queries_queued"]
         return not (counts["user_broadcasts_queued"] or sends_query)
 
-    async def _notify_all(self, but: Container[str] = ()) -> bool:
-        """Notifies all live members except those in `but`, and returns whether every live member
-        has responded. Members that this node first learns of from a response are notified too."""
-        self._notify_others(but)
+    async def _notify_all(self) -> bool:
+        """Notifies all live members, and returns whether each has responded. Members that this node
+        first learns of from a response are notified too."""
+        self._notify(self._others() or ())
         if calls := self._notify(self._serf.just_left()):
             with suppress(TimeoutError):
                 async with stall_tolerant_timeout(
                     limits.DIRECT_LEAVE_SECONDS
                 ):  # with a timeout: the machines of members that left may be gone
                     await asyncio.wait(calls)
-        while calls := self._notify_others(but):
+        while calls := self._notify(self._others() or ()):
             await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
         others = self._others()
         return others is not None and all(map(self._has_answered, others))
-
-    def _notify_others(self, but: Container[str]) -> list[asyncio.Future[int]]:
-        return self._notify(each for each in self._others() or () if each.name not in but)
 
     def _notify(self, members: Iterable[Member]) -> list[asyncio.Future[int]]:
         """Dials the members that were not dialed yet. Returns the pending dials to `members`."""

@@ -244,7 +244,7 @@ class Memberlist:
         local, named = self._local_addresses(driver), self._config.require_node_names
         # The default port of seeds: the one in `bind`, even if this node got another.
         port = self._config.bind_address.port or DEFAULT_PORT
-        return self.name, port, local, named, self._dial_seed
+        return self.name, port, local, named, self._dial_seed, self._config.bind_ports
 
     async def close(self) -> None:
         """Stops immediately, without leaving: the other members will mark this node as failed.

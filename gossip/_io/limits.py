@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 RECEIVE_BUFFER_BYTES: Final = 2 << 20
-"""UDP receive buffer size to request; halved each time that the OS refuses."""
+SEND_BUFFER_BYTES: Final = 4 << 20
+"""UDP buffer sizes to request; halved each time that the OS refuses. On Linux, packets that wait
+for ARP take up to 208 KiB of the send buffer for each dead machine: all of the default size."""
 
-RECEIVE_BUFFER_BYTES_MIN: Final = 64 << 10
+BUFFER_BYTES_MIN: Final = 64 << 10
 
 BIND_ATTEMPTS: Final = 16
 """Number of attempts to find a port that is free for TCP and UDP, if `bind` asks for port 0."""
@@ -130,6 +132,10 @@ FETCH_AT_CLOSE_SECONDS: Final = 1.0
 
 JOINS_AT_ONCE: Final = 8
 """Maximum concurrent dials during one join."""
+
+NEXT_PORT_SECONDS: Final = 1.0
+SEED_PORTS_MAX: Final = 64
+"""How long a seed's port may stay silent before the next one is dialed, and how many are tried."""
 
 ADMISSION_SECONDS: Final = 10.0
 """Timeout of one `accept_member` call; after it the member is refused."""

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 import gossip
+from gossip._io import limits
 from gossip._io.key_sources import find_keys
 from gossip._native.udp import interface_addresses
 from gossip._runtime.drivers import sockets
@@ -71,7 +72,7 @@ def test_the_receive_buffer_is_halved_until_it_is_granted() -> None:
             if size > 300_000:
                 raise OSError(errno.ENOBUFS, "no buffer space")
 
-    sockets._grow_receive_buffer(Grudging())  # type: ignore[arg-type]
+    sockets._grow_buffer(Grudging(), socket.SO_RCVBUF, limits.RECEIVE_BUFFER_BYTES)
     assert asked == [2 << 20, 1 << 20, 1 << 19, 1 << 18]
 
 
@@ -158,3 +159,13 @@ def test_a_source_without_a_sound_key_is_named(tmp_path: Path) -> None:
         assert list(caught.value.problems) == ["key_file"]
     with pytest.raises(gossip.ConfigError, match="environment variable GOSSIP_KEY"):
         find_keys(gossip.Config(), {"GOSSIP_KEY": "c2hvcnQ="})
+
+
+def test_the_send_buffer_is_larger_than_the_default_which_one_dead_machine_fills() -> None:
+    opened = sockets.open_sockets(LOOPBACK)
+    with socket.socket(type=socket.SOCK_DGRAM) as plain:
+        ours, default = (
+            each.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) for each in (opened.udp, plain)
+        )
+    opened.close()
+    assert ours > default

@@ -77,7 +77,8 @@ def open_sockets(bind: Address) -> Sockets:
             if error.errno != errno.EADDRINUSE or attempt == attempts:
                 raise
             continue
-        _grow_receive_buffer(udp)
+        _grow_buffer(udp, socket.SO_RCVBUF, limits.RECEIVE_BUFFER_BYTES)
+        _grow_buffer(udp, socket.SO_SNDBUF, limits.SEND_BUFFER_BYTES)
         for each in udp, tcp:
             keep_from_children(each.fileno())
         return Sockets(udp, tcp, address)
@@ -145,11 +146,10 @@ def _bind_error(address: Address, name: str, error: OSError) -> BindError:
     return BindError(error.errno, f"cannot bind {name} {address}: {reason}{advice}")
 
 
-def _grow_receive_buffer(udp: socket.socket) -> None:
-    size = limits.RECEIVE_BUFFER_BYTES
-    while size >= limits.RECEIVE_BUFFER_BYTES_MIN:
+def _grow_buffer(udp: socket.socket, option: int, size: int) -> None:
+    while size >= limits.BUFFER_BYTES_MIN:
         try:
-            udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)
+            udp.setsockopt(socket.SOL_SOCKET, option, size)
         except OSError:
             size //= 2
         else:

@@ -26,7 +26,7 @@ from gossip.reports import Contact, JoinReport, SeedReport
 _log = logging.getLogger("gossip")
 
 Dial = Callable[[Address, bytes], Awaitable[bool]]
-JoinerArguments = tuple[str, int, frozenset[Address], bool, Dial]
+JoinerArguments = tuple[str, int, frozenset[Address], bool, Dial, range | None]
 """The arguments of a `Joiner`."""
 
 NO_NODE_NAME = "memberlist: node names are required by configuration but one was not provided"
@@ -47,6 +47,7 @@ class Joiner:
             was this node itself, as can happen behind a port mapping.
         port: the default port of seeds.
         local_addresses: this node's addresses, which are never dialed.
+        ports: the range of ports in `bind`, which the seeds' machines probably use too.
     """
 
     def __init__(
@@ -56,9 +57,10 @@ class Joiner:
         local_addresses: frozenset[Address],
         require_node_names: bool,
         dial: Dial,
+        ports: range | None = None,
     ) -> None:
         self._node = node
-        self._port = port
+        self._port, self._ports = port, ports
         self._local_addresses = local_addresses
         self.local_hosts = {address.host for address in local_addresses}
         self._require_node_names = require_node_names
@@ -258,12 +260,35 @@ class Joiner:
         """Dials an address that has no live member. Returns whether another node responded."""
         self.redials += 1
         try:
-            itself = await self._dial(address, encode_name(node_name))
+            contact = await self._contact(address, node_name)
         except GossipError as error:
             self._log_unreachable(address, str(error))
             return False
         self._no_answer.discard(address)
-        return not itself
+        return contact.reached
+
+    async def _contact(self, address: Address, node_name: str) -> Contact:
+        """Dials an address. While the first port of the range does not answer, also dials the next
+        ones in turn, because a frozen worker keeps its port. Raises the error of `address`."""
+        ports, name = self._ports, encode_name(node_name)
+        if not ports or address.port != ports[0] or name or address.host in self.local_hosts:
+            return Contact(address, itself=await self._dial(address, name))
+        first = asyncio.ensure_future(self._dial(address, name))
+        dials, untried = {first: address}, iter(ports[1 : limits.SEED_PORTS_MAX])
+        try:
+            while True:
+                running, pause = [it for it in dials if not it.done()], limits.NEXT_PORT_SECONDS
+                await asyncio.wait(running, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
+                for dial, dialed in dials.items():
+                    if dial.done() and (dial is first or not (dial.exception() or dial.result())):
+                        return Contact(dialed, itself=dial.result())
+                if port := next(untried, None):
+                    other = Address(address.host, port)
+                    dials[asyncio.ensure_future(self._dial(other, name))] = other
+        finally:
+            for dial in dials:
+                dial.cancel()
+            await asyncio.gather(*dials, return_exceptions=True)
 
     def _log_unreachable(self, address: Address, error: str) -> None:
         """Logs why a seed did not respond: at debug level, or as a rate-limited warning if retrying
@@ -304,13 +329,13 @@ class Joiner:
             return
         try:
             async with self._slots:
-                itself = await self._dial(address, encode_name(seed.node_name))
+                contact = await self._contact(address, seed.node_name)
         except GossipError as error:
             progress.done[address] = Contact(address, with_remedy(str(error)))
         else:
-            progress.done[address] = Contact(address, itself=itself)
-            if not itself:
-                progress.reached(address)
+            progress.done[address] = contact
+            if contact.reached:
+                progress.reached(contact.address)
 
 
 class _Progress:

@@ -101,6 +101,7 @@ include "core/swim/silence/heartbeats.pxi"  # heartbeats between ring neighbors
 include "core/swim/silence/announce.pxi"    # announces silence and recovery to the pool
 include "core/swim/silence/verdicts.pxi"    # marks and unmarks a member as silent
 include "core/swim/silence/confirm.pxi"     # confirms that a member is silent
+include "core/swim/silence/sweep.pxi"       # finds the survivors after most members were lost
 include "core/swim/silence/relay_ping.pxi"  # pings a member on behalf of another node
 include "core/swim/address_change/restart.pxi"  # a restart at another address
 include "core/swim/user_operations.pxi"     # the user's requests: join, leave, ping, send, ...

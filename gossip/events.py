@@ -342,7 +342,7 @@ class Isolated(EventBase):
     the failure of the other member.
 
     Attributes:
-        silent_for: seconds since the last packet from another node.
+        silent_for: seconds for which no other node has answered.
     """
 
     silent_for: float
@@ -350,7 +350,7 @@ class Isolated(EventBase):
 
 @dataclass(frozen=True, slots=True, eq=False, repr=False)
 class IsolationEnded(EventBase):
-    """This node hears from others again.
+    """Another node answers again.
 
     Attributes:
         isolated_for: seconds since `Isolated`.

@@ -67,3 +67,16 @@ def test_neither_loss_nor_a_stall_nor_a_pool_that_left_is_isolation() -> None:
         cluster.crash(node.number)
     cluster.advance(60)
     assert not any(told(node) for node in cluster.nodes)
+
+
+@pytest.mark.parametrize("size", [3, 20])
+def test_a_node_that_cannot_send_is_isolated_although_packets_arrive(size: int, seed: int) -> None:
+    cluster = started(size, seed)
+    cluster.advance(5)
+    block(cluster, [0], range(size))
+    cluster.wait_until(lambda: cluster[0].isolated, within=6.1)
+    cluster.advance(20)
+    assert len(told(cluster[0])) == 1
+    cluster.heal()
+    cluster.wait_until(lambda: not cluster[0].isolated)
+    assert nobody_else_says_so(cluster)

@@ -60,6 +60,8 @@ cdef enum:
     INQUIRY_ROUNDS_MAX = 5           # rounds of waiting for nacks before giving up
     INQUIRY_ASKED_MAX = 18           # members asked in one inquiry
     INQUIRY_DELAYS_MAX = 8           # late steps after which an inquiry is abandoned
+    SWEEP_MAX = 128                  # members that one sweep pings
+    SWEEP_ROUNDS = 3                 # rounds in which the same few members must answer
     SILENCE_CONFIRMATIONS = 2        # helpers that must also have received no ack
     STRIKES_MAX = 3                  # doublings of the timeout for one member that was silent
     ALARMS_MAX = 5                   # each false alarm doubles the timeout for all members
@@ -149,6 +151,7 @@ cdef enum:
     RESTART_EXPECTED_SECONDS = 30    # after a crash, redial once per probe interval for this long
     EXCUSED_SECONDS = 600            # after a false crash report, refusals are ignored this long
     ISOLATED_PROBES = 5              # probe intervals without any answer until a node is isolated
+    PINGS_BACK_PER_SECOND = 8        # pings to senders of packets, while this node gets no answers
     LOST_MAX = 1024                  # failed members that a node remembers and tries to reach again
     FORMER_PLACES = 4                # earlier addresses of this node that it still recognizes
     CONFLICT_INTERVAL_SECONDS = 60   # minimum time between two reports of one name conflict

@@ -143,7 +143,7 @@ cdef void notice_stall(swim_t* s) noexcept nogil:
     probe_abandon(s)
     s.stalled_ns = s.now_ns
     check_long_isolation(s)
-    s.hearing.heard_ns = s.now_ns          # a stall must not count as isolation
+    s.hearing.heard_ns = s.hearing.asked_ns = s.now_ns     # a stall must not count as isolation
 
 
 cdef void timer_fire(swim_t* s, timer_t* timer) noexcept nogil:

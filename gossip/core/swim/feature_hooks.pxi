@@ -61,9 +61,14 @@ cdef void on_pinged(swim_t* s, const ping_t* ping) noexcept nogil:
 
 
 cdef inline void on_packet(swim_t* s) noexcept nogil:
-    """A packet was opened, and its messages come next."""
+    """A packet was opened, and its messages come next. A node without answers pings the sender."""
     if s.silence.count:
         ping_sender_if_silent(s, &s.source)
+    if (s.hearing.several      # the first packets after the failed probe are often late answers
+            and s.now_ns - s.hearing.asked_ns > 3 * s.settings.probe_interval_ns // 2
+            and addrs_find(&s.places, &s.table, &s.source) not in (NONE, s.self_row)
+            and tokens_take(&s.hearing.tokens_ns, s.now_ns, PINGS_BACK_PER_SECOND)):
+        send_ping(s, &s.source, SEQUENCE_SWEEP | s.self_row, slice_nil(), False)  # see sweep_acked
 
 
 cdef bint on_heartbeat_request(swim_t* s, const addr_t* to, const ping_t* ping) noexcept nogil:
@@ -93,7 +98,8 @@ cdef void on_unanswered(swim_t* s, const member_t* row) noexcept nogil:
 
 cdef bint on_other_ack(swim_t* s, const ack_t* ack) noexcept nogil:
     """An ack matches neither the probe nor a waiter. Returns whether a feature handled it."""
-    return conflict_check_acked(s, ack.seq_no) or silence_acked(s, ack)
+    return (conflict_check_acked(s, ack.seq_no) or silence_acked(s, ack)
+            or sweep_acked(s, ack.seq_no))
 
 
 cdef void on_other_nack(swim_t* s, const nack_t* nack) noexcept nogil:
@@ -137,6 +143,8 @@ cdef void on_tick(swim_t* s) noexcept nogil:
     if s.settings.silence_timeout_ns:
         choose_sources(s)
         silence_entries_expire(s)
+        if s.silence.sweep.round or (s.probe.phase == PROBE_INDIRECT and lacks_nacks(s)):
+            sweep_tick(s)
 
 
 cdef bint on_timer(swim_t* s, const timer_t* timer) noexcept nogil:
@@ -160,6 +168,7 @@ cdef bint on_timer(swim_t* s, const timer_t* timer) noexcept nogil:
         source_is_late(s, <uint32_t>timer.ref)
     elif timer.kind == TIMER_INQUIRY:
         inquiry_step(s, <uint32_t>timer.ref, timer.deadline)
+        sweep_inquire(s)
     elif timer.kind == TIMER_HELP:
         relay_ping_step(s, <uint32_t>timer.ref, timer.deadline)
     elif timer.kind == TIMER_BURST:

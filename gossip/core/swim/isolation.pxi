@@ -3,6 +3,7 @@
 # The member table shows isolation only slowly: the health score rises, probes slow down, and most
 # members stay alive in the table for minutes. The absence of any response is clear much sooner.
 # This needs at least two other members: if the only peer is silent, either node may be cut off.
+# Only an answer counts, because a node that cannot send still gets pings, gossip and heartbeats.
 #
 # A node may be cut off or stalled for longer than the others remember dead members. Its table may
 # then list members that all others have forgotten, and gossiping them would resurrect them. So the
@@ -67,12 +68,15 @@ cdef void end_isolation(swim_t* s) noexcept nogil:
 cdef inline void record_contact(swim_t* s, const addr_t* peer) noexcept nogil:
     """Record contact with a peer. Packets from this node's own address do not count. They occur
     when the table still lists an earlier member at this address, so that the node probes itself."""
-    if addr_equal(peer, &s.address):
-        return
+    if not addr_equal(peer, &s.address):
+        check_long_isolation(s)
+        s.hearing.heard_ns = s.now_ns
+
+
+cdef inline void record_answer(swim_t* s) noexcept nogil:
+    """A peer has answered a ping or a stream of this node."""
     if s.hearing.isolated:
         end_isolation(s)
-    check_long_isolation(s)
-    s.hearing.heard_ns = s.now_ns
     s.hearing.silent = NONE
     s.hearing.several = False
 
@@ -80,6 +84,8 @@ cdef inline void record_contact(swim_t* s, const addr_t* peer) noexcept nogil:
 cdef void record_failed_probe(swim_t* s, uint32_t row, uint32_t helpers) noexcept nogil:
     """A probe has failed: neither the member nor its helpers have answered."""
     cdef isolation_t* hearing = &s.hearing
+    if not hearing.several:
+        hearing.asked_ns = s.now_ns - s.settings.probe_interval_ns
     hearing.several = (hearing.several or helpers > 0
                        or (hearing.silent != NONE and hearing.silent != row))
     hearing.silent = row
@@ -88,7 +94,7 @@ cdef void record_failed_probe(swim_t* s, uint32_t row, uint32_t helpers) noexcep
 cdef void check_isolation(swim_t* s) noexcept nogil:
     """Emit an event if this node has become isolated. Runs once per probe interval."""
     cdef isolation_t* hearing = &s.hearing
-    cdef int64_t silent_ns = s.now_ns - hearing.heard_ns
+    cdef int64_t silent_ns = s.now_ns - min(hearing.heard_ns, hearing.asked_ns)
     cdef event_t event = event_of(EVENT_ISOLATED)
     if (hearing.isolated or not hearing.several or s.leaving
             or silent_ns < ISOLATED_PROBES * s.settings.probe_interval_ns):

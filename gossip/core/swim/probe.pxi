@@ -331,9 +331,21 @@ cdef void probe_succeeds(swim_t* s, bint late) noexcept nogil:
     if row != NULL:
         row.flags |= MEMBER_ANSWERED
         row.sure = s.table.doubts
+    record_answer(s)
     if not (s.probe.refused or late):
         awareness_apply(&s.awareness, -1)
     probe_end(s)
+
+
+cdef void suspect_member(swim_t* s, const identity_t* member, uint32_t incarnation,
+                         uint8_t cause) noexcept nogil:
+    cdef claim_t claim
+    memset(&claim, 0, sizeof(claim))
+    claim.incarnation = incarnation
+    claim.node = identity_name(member)
+    claim.from_ = identity_name(s.identity)
+    claim.cause = cause
+    handle_suspect(s, &claim)
 
 
 cdef void probe_deadline(swim_t* s) noexcept nogil:
@@ -341,7 +353,6 @@ cdef void probe_deadline(swim_t* s) noexcept nogil:
     pings were not sent yet, they are sent now, although no time is left for their acks; memberlist
     does the same (protocol §16)."""
     cdef probe_t* probe = &s.probe
-    cdef claim_t claim
     cdef int32_t delta
     cdef bint crashed = target_crashed(s)
     cdef event_t event = event_of(EVENT_UNREACHED)
@@ -360,7 +371,8 @@ cdef void probe_deadline(swim_t* s) noexcept nogil:
         probe_end(s, in_vain=True)         # a timeout of an extra probe is not evidence
         return
     s.stats[STAT_PROBES_FAILED] += 1
-    record_failed_probe(s, probe.row, probe.helpers)
+    if not probe.nacks:
+        record_failed_probe(s, probe.row, probe.helpers)
     if probe_target(s) != NULL:
         event.fields.unreached.helpers = probe.helpers
         event.fields.unreached.health = s.awareness.score
@@ -370,12 +382,7 @@ cdef void probe_deadline(swim_t* s) noexcept nogil:
     if probe.nacks_expected:
         delta = <int32_t>(probe.nacks_expected - min(probe.nacks, probe.nacks_expected))
     awareness_apply(&s.awareness, delta)
-    memset(&claim, 0, sizeof(claim))
-    claim.incarnation = probe.incarnation
-    claim.node = identity_name(probe.target)
-    claim.from_ = identity_name(s.identity)
-    claim.cause = CAUSE_CRASHED if crashed else CAUSE_UNKNOWN
-    handle_suspect(s, &claim)
+    suspect_member(s, probe.target, probe.incarnation, CAUSE_CRASHED if crashed else CAUSE_UNKNOWN)
     if crashed:
         ask_witnesses(s)
     elif probe_target(s) != NULL:
@@ -483,6 +490,7 @@ cdef void handle_ack(swim_t* s, const ack_t* ack) noexcept nogil:
 
 
 cdef void handle_nack(swim_t* s, const nack_t* nack) noexcept nogil:
+    record_answer(s)
     if s.probe.phase != PROBE_IDLE and nack.seq_no == s.probe.sequence:
         s.probe.nacks += 1
         count_nacker(s, nack.refused != 0)

@@ -186,6 +186,8 @@ cdef void read_reply(swim_t* s, session_t* session) noexcept nogil:
     cdef err_t err
     cdef ack_t ack
     record_contact(s, &session.peer)
+    if not addr_equal(&session.peer, &s.address):
+        record_answer(s)
     if reader.type == MSG_ERR and decode_err(reader.body, &err) == DROP_NONE:
         end_incompatible(s, session, text, remote_error(text, err.error))
     elif session.role == SESSION_PUSH_PULL and reader.type == MSG_PUSH_PULL:

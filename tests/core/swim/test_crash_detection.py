@@ -309,3 +309,14 @@ def test_a_crashed_helper_is_not_awaited_although_a_ping_to_it_was_just_relayed(
     solo.hear(request, source=solo.puppet("asker"))
     solo.run_for(10 * ROUND_TRIP)
     assert solo.events_of("suspected", target.name)
+
+
+@pytest.mark.parametrize(("host", "crashed"), [(1, 31), (2, 0)], ids=["here", "elsewhere"])
+def test_the_last_member_trusts_only_the_refusals_of_its_own_machine(host, crashed) -> None:
+    solo = quiet()
+    for port in range(8000, 8031):
+        worker = Puppet(b"w%d" % port, bytes((10, 0, 0, host)), port, CLOCK_SECONDS, gone=True)
+        solo.puppets[worker.ip, port] = worker
+        solo.hear(worker.alive())
+    solo.run_for(3 * SECOND)
+    assert [event[5] for event in solo.events_of("failed")] == ["crashed"] * crashed

@@ -506,12 +506,15 @@ def test_what_a_node_sends_to_its_own_address_does_not_count_as_heard() -> None:
     """A former node at this address may still be a member, and is gossiped to."""
     solo = Solo.start()
     solo.hear(wire.alive(node=b"former", addr=bytes((10, 0, 0, 1)), port=7946, incarnation=1))
-    solo.members(2, answers=False, relays=False)
+    peer, _ = solo.members(2, answers=False, relays=False)
     for _ in range(12):
         solo.run_for(SECOND)
         solo.swim.receive([(wire.user(b"echo"), bytes((10, 0, 0, 1)), 7946)], solo.now)
     assert solo.swim.isolated
     assert len(solo.events_of("isolated")) == 1
-    solo.hear(wire.user(b"hello"))
+    peer.answers = True
+    solo.run_for(SECOND)
+    solo.hear(wire.user(b"hello"), source=peer)
+    solo.run_for(SECOND // 100)  # for its answer to a ping
     assert not solo.swim.isolated
     assert len(solo.events_of("reached")) == 1

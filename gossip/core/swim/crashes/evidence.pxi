@@ -21,12 +21,14 @@ cdef bint target_crashed(swim_t* s) noexcept nogil:
     """Whether the probe's target has crashed: it refused both UDP and TCP, and no helper could
     reach it. At least one helper must have been refused too; otherwise the refusals could come from
     a firewall on this node's side. That condition is skipped in a pool that has only ever had two
-    members, since it has no helpers."""
+    members, since it has no helpers. It is also skipped if no helper is left and the target has
+    this node's IP address, since the refusals then come from this node's own machine."""
     cdef const probe_t* probe = &s.probe
     cdef const member_t* row = row_at(s, probe.row)
     return (probe.phase == PROBE_INDIRECT and probe.refusals == REFUSED_DATAGRAM | REFUSED_STREAM
             and probe.nackers >= probe.helpers and s.settings.crash_evidence
-            and (probe.nacks_refused > 0 or (s.table.order_count == 2 and s.heal.missing == 0))
+            and (probe.nacks_refused > 0 or (s.table.order_count == 2 and s.heal.missing == 0)
+                 or (probe.helpers == 0 and addr_same_ip(&probe.address, &s.address)))
             and row.identity == probe.target and not row.flags & MEMBER_EXCUSED)
 
 

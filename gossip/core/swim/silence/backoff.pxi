@@ -14,11 +14,12 @@ cdef enum:
     ALARM_PROBES = 10                  # one alarm expires after this many probe intervals
     TURN_PROBES = 10                   # probe intervals for which an old update may be in flight
 
-# The pings of inquiries, and the pings to silent members, have their own ranges of sequence
+# The pings of inquiries and sweeps, and those to silent members, have their own ranges of sequence
 # numbers, so that a late ack can be recognized.
 cdef enum:
     SEQUENCE_INQUIRY = 0x53000000
     SEQUENCE_SILENT = 0x54000000
+    SEQUENCE_SWEEP = 0x55000000
 
 
 cdef void silence_init(silence_t* silence, uint32_t run) noexcept nogil:

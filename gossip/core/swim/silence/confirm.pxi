@@ -97,8 +97,10 @@ cdef struct helper_choice_t:
 
 cdef bint may_inquire(void* context, const member_t* row, uint32_t index) noexcept nogil:
     cdef helper_choice_t* choice = <helper_choice_t*>context
+    cdef const sweep_t* sweep = &choice.swim.silence.sweep
     return (row.state == STATE_ALIVE and not is_silent(row) and index != choice.swim.self_row
             and index != choice.inquiry.row and member_can(row, CAN.silence) == choice.able
+            and (not sweep.next or is_among(sweep.rows, sweep.survivors, index))
             and not is_among(choice.inquiry.helpers, choice.inquiry.asked, index))
 
 
@@ -136,8 +138,9 @@ cdef void try_stream(swim_t* s, const inquiry_t* inquiry) noexcept nogil:
 
 
 cdef bint is_confirmed(const swim_t* s, const inquiry_t* inquiry) noexcept nogil:
-    """Whether enough helpers have sent nacks: two, or in a small pool as many as there are."""
+    """Whether enough helpers have sent nacks: two, or as many as there are or have survived."""
     cdef int64_t others = <int64_t>members_up(s) - s.silence.count - 2
+    others = s.silence.sweep.survivors if s.silence.sweep.next else others
     return inquiry.nackers >= min(others, <int64_t>SILENCE_CONFIRMATIONS)
 
 
@@ -199,6 +202,7 @@ cdef void inquiry_acked(swim_t* s, inquiry_t* inquiry, const ack_t* ack) noexcep
     cdef source_t* source = source_at(s, inquiry.row)
     cdef addr_t address
     identity_addr_t(row_at(s, inquiry.row).identity, &address)
+    record_answer(s)
     if inquiry.asked:
         false_alarm(s)
     if source == NULL:

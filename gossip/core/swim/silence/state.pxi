@@ -2,7 +2,7 @@
 #
 # A member is *silent* if it currently responds to no other member. This verdict is early and soft:
 # the member stays in the pool, and its first response ends the silence. Failure is the late and
-# hard verdict. It follows memberlist's rules, and neither verdict affects the other.
+# hard verdict. It follows memberlist's rules, and only a sweep makes a silent member suspect.
 #
 #   a late heartbeat (heartbeats.pxi) -> confirm.pxi, with relay_ping.pxi
 #   -> verdicts.pxi -> announce.pxi
@@ -52,6 +52,13 @@ cdef struct silence_entry_t:
     uint8_t strikes            # how many of its silences ended with a response
     int64_t struck_ns
 
+# The search for survivors; see sweep.pxi. All zero if none is running.
+cdef struct sweep_t:
+    uint32_t count, round
+    uint32_t survivors, answered   # members that answered in the first round, and in this one
+    uint32_t next              # position of the next member to inquire about; 0 during the rounds
+    uint32_t[SWEEP_MAX] rows   # those that answered come first
+
 cdef struct silence_t:
     source_t[WATCHED_MAX] sources
     listener_t[LISTENERS_MAX] listeners
@@ -79,3 +86,4 @@ cdef struct silence_t:
     int32_t news_timer
     int64_t told_ns            # of the last burst
     int64_t rested_ns          # when the budget of bursts is full again
+    sweep_t sweep

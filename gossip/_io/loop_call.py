@@ -11,7 +11,7 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Generic, TypeVar, cast
+from typing import Generic, TypeVar
 
 from gossip._io.gevent_compat import held_lock
 from gossip.errors import ClosedError
@@ -79,8 +79,10 @@ class LoopCall(Generic[T]):
 
     def _set_done(self) -> None:
         self.done = True
-        with suppress(RuntimeError):  # two threads noticed the end at once, or the caller is gone
+        try:
             self._wake()
+        except RuntimeError:  # two threads noticed the end at once, or the caller is gone
+            return
 
     # On the calling thread.
 
@@ -135,7 +137,7 @@ class LoopCall(Generic[T]):
         try:
             if self._error is not None:
                 raise self._error
-            return cast(T, self._value)
+            return self._value  # type: ignore[return-value]  # `cast` is a call
         finally:
             self._error = None  # breaks a reference cycle through the traceback
 

@@ -121,8 +121,10 @@ class _Worker:
             except BaseException as error:
                 outcome = None, error
         self._pool._idle.append(self)  # first, so that the caller's next call finds this thread
-        with suppress(RuntimeError):  # the loop is closed by now
+        try:
             self._loop.call_soon_threadsafe(done, *outcome)
+        except RuntimeError:  # the loop is closed by now
+            return
 
     def _wait(self) -> bool:
         """Waits for the next job. Returns False if none has come."""

@@ -51,9 +51,7 @@ class _Loop(GilKeepingLoop):
     def __init__(self) -> None:
         super().__init__(gevent_compat.selector())
         self._start_greenlet = gevent_compat.greenlet_starter()
-
-    def time(self) -> float:
-        return clock.monotonic()
+        self.time = clock.monotonic  # type: ignore[method-assign]  # a method would add a call
 
     def run_in_executor(
         self, executor: Any, func: Callable[[*Ts], T], *args: *Ts

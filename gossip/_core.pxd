@@ -220,7 +220,7 @@ cdef class Swim:
     cdef void _release(self) noexcept
     cdef uint32_t _pop_events(self, list events, uint32_t at_most) except? 0
     cdef int64_t _broadcast_limit(self) except -1
-    cdef list _list_rows(self, member_rows_t rows, uint32_t count)
+    cdef list _list_rows(self, member_rows_t rows, uint32_t count, bint objects=*)
 
 cdef void swim_receive(swim_t* s, batch_t* inbound, int64_t now_ns, batch_t* out) noexcept nogil
 cdef uint32_t swim_receive_on(swim_t* s, batch_t* inbound, uint32_t first, int64_t now_ns,

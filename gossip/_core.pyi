@@ -1,7 +1,7 @@
 """Type stubs and API of the protocol core. The files of `core/` explain how it works."""
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Protocol, Self, TypeAlias, final
+from typing import Any, Literal, Protocol, Self, TypeAlias, final, overload
 
 from typing_extensions import disjoint_base
 
@@ -85,7 +85,6 @@ def is_internal_tag(tag: str, text: str) -> bool:
 def member_of(row: MemberRow, tagged: bool = False) -> Member:
     """tagged: whether the metadata holds tags, as that of a `Node` does."""
 
-def members_of(rows: list[MemberRow], tagged: bool = False) -> list[Member]: ...
 def encode_serf(name: str, body: dict[str, Any]) -> bytes: ...
 
 RESULT_NAMES: dict[int, str]
@@ -451,7 +450,10 @@ class Swim:
     def set_ack_payload(self, payload: bytes | None) -> None:
         """Sets the payload of acks to direct pings (protocol §23)."""
 
-    def members(self) -> list[MemberRow]:
+    @overload
+    def members(self, objects: Literal[True]) -> list[Member]: ...
+    @overload
+    def members(self, objects: Literal[False] = False) -> list[MemberRow]:
         """All rows of the table, including this node, and dead and left members. Copies them in one
         step, which is slow for 100,000 rows."""
 
@@ -603,7 +605,10 @@ class Serf:
     def state(self) -> str:
         """`alive`, `leaving` or `left`."""
 
-    def members(self) -> list[MemberRow]:
+    @overload
+    def members(self, objects: Literal[True]) -> list[Member]: ...
+    @overload
+    def members(self, objects: Literal[False] = False) -> list[MemberRow]:
         """All members, including failed and left ones. Copies the whole table in one step."""
 
     def member(self, name: bytes) -> MemberRow | None: ...

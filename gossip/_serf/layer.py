@@ -12,7 +12,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import Generic, Protocol, TypeVar
 
-from gossip._core import Records, Serf, Swim, is_internal_tag, member_of, members_of
+from gossip._core import Records, Serf, Swim, is_internal_tag, member_of
 from gossip._core_events import (
     ROW_META,
     ROW_NAME,
@@ -188,11 +188,11 @@ class Layer(ABC, Generic[Q]):
     # Reading state.
 
     def members(self) -> list[Member]:
-        return members_of(self.serf.members(), tagged=True)
+        return self.serf.members(objects=True)
 
     def last_left(self, count: int) -> list[Member]:
         left = (row for row in self.serf.members() if row[ROW_STATE] == STATES[Status.LEFT])
-        return members_of(sorted(left, key=lambda row: row[ROW_SINCE])[-count:], tagged=True)
+        return [*map(self.member_of, sorted(left, key=lambda row: row[ROW_SINCE])[-count:])]
 
     def changed_members(self, since: int) -> tuple[int, set[str] | None]:
         position, names = self.core.changed_members(since)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Protocol, TypeVar
 
-from gossip._core import Swim, member_of, members_of
+from gossip._core import Swim, member_of
 from gossip._core_events import CoreEvent, MemberlistEvent, MemberRow, without_serf
 from gossip._io.tasks import Tasks
 from gossip._runtime.diagnostics.event_log import EventLog
@@ -150,7 +150,7 @@ class PlainLayer:
         return position, None if names is None else {own, *map(decode_name, names)}
 
     def members(self) -> list[Member]:
-        members = members_of(self._driver.core.members())
+        members = self._driver.core.members(objects=True)
         return [*map(self._visible, members)] if self._driver.leaving else members
 
     def member(self, name: str) -> Member | None:

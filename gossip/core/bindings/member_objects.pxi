@@ -11,6 +11,7 @@ cdef extern from "Python.h":
     """
     ctypedef struct PyTypeObject
     int Py_tp_descr_set
+    void* PyTuple_GetItem(object items, Py_ssize_t at) except NULL
     void* PyType_GetSlot(PyTypeObject* kind, int slot)
     object PyType_GenericAlloc(PyTypeObject* kind, Py_ssize_t items)
     void gossip_untrack(object made)
@@ -25,7 +26,7 @@ from gossip.members import MEMBER_SLOTS, Address, EncodedTags, Member, Status
 # counts as alive.
 cdef object _STATUSES = (Status.ALIVE, Status.SUSPECT, Status.FAILED, Status.LEFT, Status.ALIVE,
                          Status.ALIVE, Status.LEAVING)
-cdef tuple _OCTETS = tuple(map(str, range(256)))
+cdef Py_ssize_t member_fields = len(MEMBER_SLOTS)
 cdef dict _NO_TAGS = {}
 cdef object new_tuple = getattr(tuple, "__new__")
 cdef object slot_type = type(MEMBER_SLOTS[0])
@@ -43,33 +44,42 @@ cdef object shared_tags = lru_cache(maxsize=256)(_meta_and_tags)
 cdef object shared_tuple = lru_cache(maxsize=16)(tuple)
 
 
-cpdef object member_of(tuple row, bint tagged=False):
+cdef inline object item(items, Py_ssize_t at):
+    """Of a tuple. With the limited API, Cython's `items[at]` takes five times as long."""
+    return <object>PyTuple_GetItem(items, at)
+
+
+cdef object address_object(ip, port):
+    """Like `Address.from_bytes`, and faster for IPv4."""
+    cdef slice_t octets = view_of(<bytes?>ip)
+    cdef uint8_t[16] text
+    cdef uint32_t i, octet, size = 0
+    if octets.len != 4:
+        return Address.from_bytes(ip, port)
+    for i in range(4):
+        octet = slice_at(octets, i)
+        text[size] = c'0' + octet // 100
+        size += octet >= 100
+        text[size] = c'0' + octet // 10 % 10
+        size += octet >= 10
+        text[size], text[size + 1] = c'0' + octet % 10, c'.'
+        size += 2
+    return new_tuple(Address, (name_text(slice_of(text, size - 1)), port))
+
+
+cpdef object member_of(row, bint tagged=False):
     """The collector does not track the result, which is immutable and so in no cycle."""
     cdef Py_ssize_t i
-    cdef uint8_t each
-    name, ip, port, meta, versions, state, incarnation, since_ns = row[:8]
-    meta, tags = shared_tags(meta) if tagged else (meta, _NO_TAGS)
-    if len(ip) == 4:            # faster than `from_bytes`
-        address = new_tuple(Address, (".".join([_OCTETS[each] for each in <bytes?>ip]), port))
-    else:
-        address = Address.from_bytes(ip, port)
-    # The row's further items, from `silent` on, are the further fields of `Member`.
-    values = (name_text(view_of(<bytes?>name)), address, meta, _STATUSES[state], incarnation,
-              shared_tuple(versions), since_ns / 1e9, tags) + row[8:]
+    name, meta, address = item(row, 0), item(row, 3), address_object(item(row, 1), item(row, 2))
+    tags = _NO_TAGS
+    if tagged:
+        both = shared_tags(meta)
+        meta, tags = item(both, 0), item(both, 1)
+    values = (name_text(view_of(<bytes?>name)), address, meta, item(_STATUSES, item(row, 5)),
+              item(row, 6), shared_tuple(item(row, 4)), item(row, 7) / 1e9, tags)
     member = PyType_GenericAlloc(<PyTypeObject*>Member, 0)
-    for i in range(len(MEMBER_SLOTS)):
-        with cython.boundscheck(True):
-            set_slot(MEMBER_SLOTS[i], member, values[i])
+    for i in range(member_fields):      # from `silent` on, the fields are the row's own items
+        set_slot(item(MEMBER_SLOTS, i), member, item(values if i < 8 else row, i))
     gossip_untrack(address)
     gossip_untrack(member)
     return member
-
-
-def members_of(list rows, bint tagged=False):
-    """Pauses the collector: in a large pool, it would run again and again."""
-    cdef bint collects = PyGC_Disable()     # if another thread has paused it, that one resumes it
-    try:
-        return [member_of(row, tagged) for row in rows]
-    finally:
-        if collects:
-            PyGC_Enable()

@@ -294,7 +294,7 @@ cdef class Serf:
         self.swim._release()
         return _SERF_STATES[state]
 
-    def members(self):
+    def members(self, bint objects=False):
         """A list of tuples, built in one step, which is slow for 100,000 members."""
         cdef swim_t* s = self.swim._acquire()
         cdef uint32_t count = self.serf.table.count
@@ -305,7 +305,7 @@ cdef class Serf:
                 serf_member_as_row(s, serf_at(&self.serf.table, i), &rows[i])
                 identity_retain(rows[i].identity)
         self.swim._release()
-        return self.swim._list_rows(rows, count)
+        return self.swim._list_rows(rows, count, objects)
 
     def member(self, bytes name not None):
         cdef slice_t name_ = view_of(name)

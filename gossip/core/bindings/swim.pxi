@@ -597,22 +597,26 @@ cdef class Swim:
 
     # --- inspection ---
 
-    def members(self):
+    def members(self, bint objects=False):
         """A list of tuples, built in one step, which is slow for 100,000 members."""
         cdef uint32_t count
         cdef member_t* rows = copy_members(self._acquire(), &count)
         self._release()
-        return self._list_rows(rows, count)
+        return self._list_rows(rows, count, objects)
 
-    cdef list _list_rows(self, member_rows_t rows, uint32_t count):
-        """Converts copied rows to tuples and frees the copies. Raises MemoryError for NULL."""
+    cdef list _list_rows(self, member_rows_t rows, uint32_t count, bint objects=False):
+        """Converts copied rows to tuples or `Member`s, and frees them. MemoryError for NULL."""
         cdef swim_t* s
         cdef uint32_t i
         if rows == NULL:
             raise MemoryError()
+        cdef bint collects = objects and PyGC_Disable()     # or it would run again and again
         try:
-            return [row_tuple(&rows[i]) for i in range(count)]
+            return [member_of(row_tuple(&rows[i]), self.swim.delegate != NULL) if objects
+                    else row_tuple(&rows[i]) for i in range(count)]
         finally:
+            if collects:
+                PyGC_Enable()
             s = self._acquire()
             for i in range(count):
                 identity_release(s.identities, rows[i].identity)

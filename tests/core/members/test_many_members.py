@@ -6,9 +6,12 @@ import pickle
 import pytest
 
 import gossip
-from gossip._core import member_of, members_of
+from gossip._core import member_of
 from gossip._serf.tags import encode_tags
+from tests.support import wire
 from tests.support.call_counts import python_calls
+from tests.support.core_settings import serf as serf_settings
+from tests.support.solo import Solo
 
 ROWS = [
     (
@@ -22,26 +25,37 @@ ROWS = [
         0,
         False,
     )
-    for number in range(20_000)
+    for number in range(1000)
 ]
 
 
-def test_no_collection_of_garbage_looks_through_the_members_that_are_made():
+@pytest.fixture(scope="module")
+def serf():
+    """The members of ROWS, each with a long tag of its own."""
+    solo = Solo.start(serf=serf_settings())
+    for name, ip, port, *_ in ROWS:
+        meta = encode_tags({"id": name.decode().ljust(30)})
+        solo.hear(wire.alive(name, ip, port + 1, 1, meta, wire.SERF_VSN))
+    return solo.serf
+
+
+def test_no_collection_of_garbage_looks_through_the_members_that_are_made(serf):
     collections = []
+    gc.collect(0)
     gc.callbacks.append(lambda phase, _: collections.append(phase))
     try:
-        members = members_of(ROWS)
+        members = serf.members(objects=True)
     finally:
         gc.callbacks.pop()
     assert collections == []
     assert gc.isenabled()
-    assert [member.name for member in members[:2]] == ["m-0", "m-1"]
+    assert [member.name for member in members[1:3]] == ["m-0", "m-1"]
 
 
-def test_the_collector_stays_off_where_the_program_has_turned_it_off():
+def test_the_collector_stays_off_where_the_program_has_turned_it_off(serf):
     gc.disable()
     try:
-        assert members_of(ROWS[:1])[0].status is gossip.Status.ALIVE
+        assert serf.members(objects=True)[0].status is gossip.Status.ALIVE
         assert not gc.isenabled()
     finally:
         gc.enable()
@@ -62,7 +76,7 @@ def test_a_row_becomes_the_member_that_the_constructor_makes(ip, host):
     row = (b"\xff", ip, 1, meta, bytes(range(6)), 6, 7, 10**9, True)
     fields = "\udcff", gossip.Address(host, 1), meta, gossip.Status.LEAVING, 7, (*range(6),), 1.0
     assert member_of(row) == gossip.Member(*fields, {}, True)
-    [tagged] = members_of([row], tagged=True)
+    tagged = member_of(row, tagged=True)
     assert tagged == gossip.Member(*fields, {"a": "b"}, True) == pickle.loads(pickle.dumps(tagged))
     assert (type(tagged.address), tagged.meta.decode()[:4]) == (gossip.Address, "\\xff")
 
@@ -75,9 +89,8 @@ def test_a_row_that_a_peer_has_damaged_raises():
         member_of(ROWS[0][:-1])
 
 
-def test_no_python_code_runs_for_members_with_tags_of_their_own():
-    rows = [(*row[:3], encode_tags({"id": f"{row[0]!r:30}"}), *row[4:]) for row in ROWS[:1000]]
+def test_no_python_code_runs_for_members_with_tags_of_their_own(serf):
     with python_calls() as calls:
-        members = members_of(rows, tagged=True)
+        members = serf.members(objects=True)
     assert calls == []
-    assert members[999].tags["id"].startswith("b'm-999'")
+    assert members[-1].tags == {"id": "m-999".ljust(30)}

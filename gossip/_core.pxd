@@ -6,10 +6,12 @@ cdef extern from *:
     """
     #define gossip_read(at) __atomic_load_n((at), __ATOMIC_RELAXED)
     #define gossip_count(at, n) __atomic_store_n((at), gossip_read(at) + (n), __ATOMIC_RELAXED)
+    #define gossip_write(at, n) __atomic_store_n((at), (n), __ATOMIC_RELAXED)
     """
     # Counters with one writer at a time, which other threads read without a lock.
     uint64_t gossip_read(uint64_t* at) noexcept nogil
     void gossip_count(uint64_t* at, uint64_t n) noexcept nogil
+    void gossip_write(uint64_t* at, uint64_t n) noexcept nogil
 
 cdef struct addr_t:
     uint8_t[16] ip
@@ -252,6 +254,12 @@ cdef void swim_stream_ended(swim_t* s, uint32_t stream, int64_t now_ns,
                             batch_t* out) noexcept nogil
 cdef void swim_stream_failed(swim_t* s, uint32_t stream, const char* text, bint refused,
                              int64_t now_ns, batch_t* out) noexcept nogil
+cdef void swim_stream_given_away(swim_t* s, uint32_t stream, int64_t now_ns,
+                                 batch_t* out) noexcept nogil
+cdef void swim_short(swim_t* s, int64_t now_ns, batch_t* out) noexcept nogil
+cdef bint swim_may_move(const swim_t* s, const addr_t* local) noexcept nogil
+cdef bint swim_has_commands(const swim_t* s) noexcept nogil
+cdef bint swim_has_events(const swim_t* s) noexcept nogil
 cdef bint swim_pop_command(swim_t* s, command_t* command) noexcept nogil
 cdef void command_free(command_t* command) noexcept nogil
 cdef uint64_t swim_event_total(const swim_t* s) noexcept nogil
@@ -285,3 +293,4 @@ cdef uint64_t hash_bytes(uint64_t seed, const uint8_t* data, size_t size) noexce
 # After `Swim.share`, hold the lock around each call that needs it. Acquire it without the GIL.
 cdef void lock_acquire(lock_t* lock) noexcept nogil
 cdef void lock_release(lock_t* lock) noexcept nogil
+cdef bint lock_give_way(lock_t* lock) noexcept nogil

@@ -334,6 +334,12 @@ class Swim:
     def waiting(self) -> bool:
         """Whether events or stream commands are pending."""
 
+    @property
+    def has_events(self) -> bool: ...
+    @property
+    def longest_lock_wait(self) -> int:
+        """The most passes of the worker thread, even in part, that a call has waited for."""
+
     def events(self, at_most: int = ...) -> list[CoreEvent]:
         """Removes and returns the oldest events, not more than `at_most`."""
 
@@ -367,9 +373,6 @@ class Swim:
 
     def stream_ended(self, stream: int, now: int) -> None:
         """The peer has closed its side."""
-
-    def stream_given_away(self, stream: int, now: int) -> None:
-        """Ends an inbound stream without an error, because it belongs to another protocol."""
 
     def stream_failed(self, stream: int, text: str, now: int, refused: bool = False) -> None:
         """Reports a failed or broken connection; `text` becomes the error of the request.

@@ -435,9 +435,9 @@ class Config(Value):
     driver: Annotated[
         DriverChoice,
         Choice(get_args(DriverChoice)),
-        "where packets are handled. 'thread' uses a separate thread that needs no GIL, so the "
+        "where packets and streams are handled. 'thread' uses a thread that needs no GIL, so the "
         "node answers even while the interpreter is busy. 'asyncio' uses the event loop. With "
-        "both drivers, TCP streams, events and method calls run on the event loop. 'auto' chooses "
+        "both drivers, events and method calls run on the event loop. 'auto' chooses "
         "'thread' unless a thread would not help. It chooses 'asyncio' if encryption needs the "
         "GIL (see `aead`), if gevent has replaced threads, or if the process already has 64 "
         "nodes. `Stats.driver` shows which driver was chosen",

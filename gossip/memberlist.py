@@ -217,6 +217,7 @@ class Memberlist:
         return self
 
     async def _enter_pool(self, driver: Driver, join: Callable[[], Awaitable[None]]) -> None:
+        driver.accept_streams()
         await join()
 
     def _driver_for(self, config: Config) -> Driver:

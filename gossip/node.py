@@ -159,7 +159,7 @@ class Node(Memberlist):
             )
 
             self._topics = TopicService(self._links)
-        await join()
+        await super()._enter_pool(driver, join)
         joining = self._retry_join
         await self._serf.sync_state(joining.expects_others, may_be_split=joining.may_be_split)
         if self._topics is not None:

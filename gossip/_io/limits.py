@@ -15,9 +15,10 @@ BIND_ATTEMPTS: Final = 16
 """Number of attempts to find a port that is free for TCP and UDP, if `bind` asks for port 0."""
 
 LISTEN_BACKLOG: Final = 256
+"""Connections that may wait to be accepted, and accepted ones that may wait for the event loop."""
 
 ACCEPTED_AT_ONCE: Final = 16
-"""Maximum connections accepted per loop iteration."""
+"""Maximum connections accepted per iteration of the event loop or the packet thread."""
 
 ACCEPT_PAUSE_SECONDS: Final = 1.0
 """How long accepting pauses after the system ran out of file descriptors."""
@@ -66,10 +67,6 @@ about 30 s."""
 
 EVENTS_AHEAD: Final = 64
 """Events that a blocking subscription prefetches from the node's thread in one batch."""
-
-WRITE_PIECE_BYTES: Final = 256 << 10
-"""Chunk size for writes to a stream's transport. The next chunk waits until the kernel has accepted
-this one."""
 
 LINGER_SECONDS: Final = 2.0
 """How long a finished stream waits for its peer to close it."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
 from contextlib import suppress
 from typing import Final, NamedTuple
@@ -33,21 +32,25 @@ BETWEEN_MEMBERS: Final = KeepAlive(
 )
 
 
-def keep_alive(sock: socket.socket, settings: KeepAlive = BETWEEN_MEMBERS) -> None:
-    """Enables TCP keep-alive. Some connections are idle for days, and a dead peer would otherwise
-    go unnoticed."""
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    sock.setsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE, settings.idle)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, settings.interval)
+def stream_options(settings: KeepAlive = BETWEEN_MEMBERS) -> list[tuple[int, int, int]]:
+    """The arguments of `setsockopt` that disable Nagle's algorithm and enable keep-alive. Some
+    connections are idle for days, and a dead peer would otherwise go unnoticed."""
+    options = [
+        (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1),
+        (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
+        (socket.IPPROTO_TCP, TCP_KEEPIDLE, settings.idle),
+        (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, settings.interval),
+    ]
     if settings.probes is not None:
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, settings.probes)
+        options.append((socket.IPPROTO_TCP, socket.TCP_KEEPCNT, settings.probes))
+    return options
 
 
 def tune(sock: socket.socket, settings: KeepAlive = BETWEEN_MEMBERS) -> None:
-    """Disables Nagle's algorithm and enables keep-alive."""
+    """Sets the `stream_options`."""
     with suppress(*CLOSED):  # the peer has already disconnected
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        keep_alive(sock, settings)
+        for option in stream_options(settings):
+            sock.setsockopt(*option)
 
 
 def address_family(address: Address) -> socket.AddressFamily:
@@ -67,22 +70,3 @@ async def dial(address: Address, settings: KeepAlive = BETWEEN_MEMBERS) -> socke
             raise OSError(f"{address.host[:100]!a} is not a host") from None
         raise
     return sock
-
-
-async def connect_ip(
-    loop: asyncio.AbstractEventLoop, sock: socket.socket, address: tuple[str, int]
-) -> None:
-    """Connects a socket to an IP address. Unlike `dial` this is safe across a fork: uvloop's
-    `sock_connect` resolves the address on a thread, and a forked child could consume the result."""
-    try:
-        sock.connect(address)
-    except BlockingIOError:
-        writable = asyncio.Event()
-        loop.add_writer(sock, writable.set)
-        try:
-            await writable.wait()
-        finally:
-            loop.remove_writer(sock)
-        error = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-        if error:
-            raise OSError(error, os.strerror(error)) from None

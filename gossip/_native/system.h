@@ -42,6 +42,7 @@ static inline void gossip_erase(void *data, size_t n)
 #if defined(__linux__) && !defined(GOSSIP_PORTABLE)
 
 #include <linux/errqueue.h>
+#include <sys/epoll.h>
 #include <sys/eventfd.h>
 #include <sys/syscall.h>
 
@@ -131,6 +132,40 @@ static inline int gossip_waits_in_epoll(int state_fd, int epoll_fd)
     return call == SYS_epoll_pwait && strtol(rest, NULL, 16) == epoll_fd;
 }
 
+/* New TCP sockets are non-blocking, and closed on exec. */
+static inline int gossip_stream_socket(int family)
+{
+    return socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+}
+
+static inline int gossip_accept(int fd, struct sockaddr_in6 *peer)
+{
+    socklen_t size = sizeof *peer;
+    return accept4(fd, (struct sockaddr *)peer, &size, SOCK_NONBLOCK | SOCK_CLOEXEC);
+}
+
+/* A poller is one descriptor that is readable while any of its sockets is ready. */
+enum { GOSSIP_HAS_POLLER = 1 };
+
+static inline int gossip_open_poller(void) { return epoll_create1(EPOLL_CLOEXEC); }
+
+/* Changes the poll events that the socket in `slot` waits for; 0 means none. */
+static inline int gossip_watch(int poller, int fd, unsigned slot, short before, short events)
+{
+    struct epoll_event event = {.events = (uint32_t)events, .data.u64 = slot};
+    int change = !events ? EPOLL_CTL_DEL : before ? EPOLL_CTL_MOD : EPOLL_CTL_ADD;
+    return epoll_ctl(poller, change, fd, &event);
+}
+
+/* Sets `revents` in the slots of ready sockets, without waiting. */
+static inline void gossip_find_ready(int poller, struct pollfd *fds, unsigned count)
+{
+    struct epoll_event ready[16];
+    int found = count ? epoll_wait(poller, ready, 16, 0) : 0;
+    while (found-- > 0)
+        fds[ready[found].data.u64].revents = (short)ready[found].events;
+}
+
 #else
 
 #include <sys/random.h>
@@ -189,17 +224,22 @@ static inline int gossip_next_error(int fd, struct sockaddr_in6 *peer)
     return -1;
 }
 
+static inline int gossip_set_flags(int fd)
+{
+    if (fd >= 0) {
+        fcntl(fd, F_SETFD, FD_CLOEXEC);
+        fcntl(fd, F_SETFL, O_NONBLOCK);
+    }
+    return fd;
+}
+
 static inline int gossip_open_waker(gossip_waker *waker)
 {
-    int ends[2], i;
+    int ends[2];
     if (pipe(ends) != 0)
         return -1;
-    for (i = 0; i < 2; i++) {
-        fcntl(ends[i], F_SETFD, FD_CLOEXEC);
-        fcntl(ends[i], F_SETFL, O_NONBLOCK);
-    }
-    waker->read_fd = ends[0];
-    waker->write_fd = ends[1];
+    waker->read_fd = gossip_set_flags(ends[0]);
+    waker->write_fd = gossip_set_flags(ends[1]);
     return 0;
 }
 
@@ -212,6 +252,23 @@ static inline int gossip_poll(struct pollfd *fds, unsigned count, int64_t ns)
 
 static inline int gossip_open_thread_state(int *clock) { (void)clock; return -1; }
 static inline int gossip_waits_in_epoll(int file, int set) { (void)file, (void)set; return 0; }
+
+static inline int gossip_stream_socket(int family)
+{
+    return gossip_set_flags(socket(family, SOCK_STREAM, 0));
+}
+
+static inline int gossip_accept(int fd, struct sockaddr_in6 *peer)
+{
+    socklen_t size = sizeof *peer;
+    return gossip_set_flags(accept(fd, (struct sockaddr *)peer, &size));
+}
+
+enum { GOSSIP_HAS_POLLER = 0 };         /* each socket is polled by itself */
+
+static inline int gossip_open_poller(void) { return -1; }
+#define gossip_watch(poller, fd, slot, before, events) 0
+#define gossip_find_ready(poller, fds, count) poll(fds, count, 0)
 
 #endif
 

@@ -2,7 +2,8 @@
 
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
-from gossip._core cimport Swim, batch_t, slot_t
+from gossip._core cimport Swim, addr_t, batch_t, slot_t
+from gossip._native.system cimport sockaddr_in6
 
 cdef enum:
     ERRNO_MAX = 256
@@ -13,6 +14,9 @@ cdef enum:
 cdef struct mmsg_t
 
 cdef int64_t monotonic_ns() noexcept nogil
+cdef void address_in(const sockaddr_in6* name, addr_t* peer) noexcept nogil
+cdef unsigned int address_out(const addr_t* peer, bint ipv6, sockaddr_in6* name) noexcept nogil
+cdef void replace_by_dummy(int fd) noexcept nogil
 
 cdef class Endpoint:
     cdef Swim core

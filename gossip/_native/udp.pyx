@@ -39,10 +39,14 @@ from gossip._native.system cimport (
     gossip_send,
     iovec,
     msghdr,
+    pthread_atfork,
     pthread_mutex_init,
     pthread_mutex_lock,
     pthread_mutex_t,
     pthread_mutex_unlock,
+    sa_family_t,
+    sockaddr_in,
+    sockaddr_in6,
 )
 
 cdef extern from "<time.h>" nogil:      # posix.time's <sys/time.h> may lack clock_gettime
@@ -53,30 +57,13 @@ cdef extern from "<time.h>" nogil:      # posix.time's <sys/time.h> may lack clo
     int clock_gettime(int clock, timespec* now)
 
 cdef extern from "<sys/socket.h>" nogil:
-    ctypedef unsigned short sa_family_t
     cdef struct sockaddr:
         sa_family_t sa_family
     ssize_t sendmsg(int fd, const msghdr* message, int flags)
     int socket(int family, int kind, int protocol)
     int AF_INET, AF_INET6, AF_UNIX, SOCK_DGRAM
 
-cdef extern from "<pthread.h>" nogil:
-    int pthread_atfork(void (*prepare)() noexcept nogil, void (*parent)() noexcept nogil,
-                       void (*child)() noexcept nogil)
-
 cdef extern from "<netinet/in.h>" nogil:
-    cdef struct in_addr:
-        uint32_t s_addr
-    cdef struct in6_addr:
-        uint8_t[16] s6_addr
-    cdef struct sockaddr_in:
-        sa_family_t sin_family
-        uint16_t sin_port
-        in_addr sin_addr
-    cdef struct sockaddr_in6:
-        sa_family_t sin6_family
-        uint16_t sin6_port
-        in6_addr sin6_addr
     uint16_t htons(uint16_t)
     uint16_t ntohs(uint16_t)
 
@@ -526,19 +513,22 @@ cdef unsigned long inode_of(int fd) noexcept nogil:
     return found.st_ino if fstat(fd, &found) == 0 else 0
 
 
+cdef void replace_by_dummy(int fd) noexcept nogil:
+    """Replaces a socket by an unconnected dummy, in a forked child. Must be async-signal-safe."""
+    close(fd)      # close first: there may be no free descriptor for the dummy
+    cdef int dead = socket(AF_UNIX, SOCK_DGRAM, 0)
+    if dead >= 0 and dead != fd:
+        dup2(dead, fd)
+        close(dead)
+    fcntl(fd, F_SETFD, FD_CLOEXEC)
+    fcntl(fd, F_SETFL, O_NONBLOCK)
+
+
 cdef void forked_child() noexcept nogil:
-    """Replaces the bound sockets by unconnected dummies. Must be async-signal-safe."""
     cdef port_t* port = ports
-    cdef int dead
     while port != NULL:
         if inode_of(port.fd) == port.inode:
-            close(port.fd)      # close first: there may be no free descriptor for the dummy
-            dead = socket(AF_UNIX, SOCK_DGRAM, 0)
-            if dead >= 0 and dead != port.fd:
-                dup2(dead, port.fd)
-                close(dead)
-            fcntl(port.fd, F_SETFD, FD_CLOEXEC)
-            fcntl(port.fd, F_SETFL, O_NONBLOCK)
+            replace_by_dummy(port.fd)
         port = port.next
     unlock_ports()
 

@@ -1,8 +1,8 @@
 """The poll loop of the worker thread, which runs an endpoint and its core without the GIL.
 
-It needs the GIL only to start and to finish. In between it answers packets and fires timers,
-whatever the interpreter does. With `patience_ns`, it stops answering once the event loop has
-stalled for that long. It knows no protocol, and does not create the thread.
+It needs the GIL only to start and to finish. In between it answers packets, serves streams and
+fires timers, whatever the interpreter does. With `patience_ns`, it stops answering once the event
+loop has stalled for that long. It knows no protocol, and does not create the thread.
 """
 
 from libc.errno cimport errno
@@ -10,8 +10,12 @@ from libc.stdint cimport INT64_MAX, int64_t
 
 cimport cython
 
-from gossip._core cimport Swim, lock_release, lock_acquire, swim_has_output, swim_next_deadline
+from gossip._core cimport (
+    Swim, lock_acquire, lock_give_way, lock_release, swim_has_commands, swim_has_events,
+    swim_next_deadline, swim_t,
+)
 from gossip._native.system cimport POLLIN, POLLNVAL, POLLOUT, gossip_poll, pollfd
+from gossip._native.tcp cimport SLOTS, Connections, tcp_has_notices, tcp_polled, tcp_serve
 from gossip._native.udp cimport UNDONE_, Endpoint, monotonic_ns
 
 cdef extern from *:
@@ -33,6 +37,9 @@ cdef extern from "system.h" nogil:
     void gossip_wake(const gossip_waker* waker)
     void gossip_drain(const gossip_waker* waker)
 
+cdef enum:
+    GIVE_WAY_NS = 100_000       # time for a caller that has waited for the lock to take the GIL
+
 include "loop_watch.pxi"
 
 
@@ -40,14 +47,15 @@ include "loop_watch.pxi"
 cdef class Worker:
     """Runs an endpoint created with `apart`, and its core, on the thread that calls `run`.
 
-    When the core has pending events or commands, a file descriptor becomes readable and wakes the
-    event loop. The loop is not woken again until it has called `heard`. The core must be shared
-    (`Swim.share`).
+    When the core has events, or the connections have notices, a file descriptor becomes readable
+    and wakes the event loop. The loop is not woken again until it has called `heard`. The core must
+    be shared (`Swim.share`).
 
     patience_ns: `run` returns if the loop has called neither `beat` nor `heard` for this long.
     """
 
     cdef Endpoint endpoint
+    cdef Connections connections    # None: streams are not served
     cdef Swim core
     cdef gossip_waker to_loop, to_thread
     # Shared by both threads, protected by the core's lock.
@@ -61,10 +69,12 @@ cdef class Worker:
     cdef int64_t patience_ns        # never changes
     cdef loop_watch_t watch
 
-    def __cinit__(self, Endpoint endpoint not None, *, int64_t patience_ns=INT64_MAX):
+    def __cinit__(self, Endpoint endpoint not None, Connections connections=None, *,
+                  int64_t patience_ns=INT64_MAX):
         self.to_loop.read_fd = self.to_loop.write_fd = -1
         self.to_thread.read_fd = self.to_thread.write_fd = self.watch.state_fd = -1
         self.endpoint = endpoint
+        self.connections = connections
         self.core = endpoint.core
         if self.core.lock == NULL or self.core._borrows_lock():
             raise ValueError("the core is not shared")
@@ -86,7 +96,7 @@ cdef class Worker:
         gossip_close_waker(&self.to_thread)
 
     def fileno(self):
-        """The descriptor that becomes readable when the core has pending events or commands."""
+        """The descriptor that becomes readable when there are events or notices."""
         return self.to_loop.read_fd
 
     def run(self):
@@ -146,7 +156,7 @@ cdef class Worker:
         gossip_wake(&self.to_thread)
 
     def heard(self):
-        """Acknowledges a wake-up. Call it before draining the core's events and commands, so that
+        """Acknowledges a wake-up. Call it before draining the events and notices, so that
         later ones wake the loop again."""
         self.beat()
         gossip_drain(&self.to_loop)
@@ -157,7 +167,7 @@ cdef class Worker:
     def hurry(self):
         """Wakes the worker if the core's next deadline is earlier than the time until which the
         worker sleeps. Call this after each call into the core."""
-        cdef int64_t deadline = swim_next_deadline(self.core._acquire())
+        cdef int64_t deadline = self._next_deadline(self.core._acquire())
         cdef bint sooner = deadline < self.sleeps_until
         if sooner:
             self.sleeps_until = deadline
@@ -165,19 +175,32 @@ cdef class Worker:
         if sooner:
             gossip_wake(&self.to_thread)
 
+    def wake(self):
+        """Makes the worker poll anew, because the loop has changed the connections."""
+        gossip_wake(&self.to_thread)
+
+    cdef int64_t _next_deadline(self, swim_t* s) noexcept nogil:
+        return 0 if self.connections is not None and swim_has_commands(s) else swim_next_deadline(s)
+
     cdef bint _poll_loop(self) noexcept nogil:
         """The poll loop. Returns whether it ended because the event loop has stalled."""
-        cdef pollfd[2] fds
+        cdef pollfd[2 + SLOTS] fds
+        cdef int count = 2, ready
         cdef int64_t deadline = 0
         cdef bint blocked = False
-        cdef bint undone = False
+        cdef bint undone = False, due
         fds[0].fd = self.to_thread.read_fd
         fds[0].events = <short>POLLIN
         fds[1].fd = self.endpoint.fd
         while self._before_poll(&deadline):
             fds[1].events = <short>(POLLIN | (POLLOUT if blocked else 0))
-            self._wait(fds, 0 if undone else min(
+            if self.connections is not None:
+                count = 2 + tcp_polled(self.connections.table, &fds[2], &deadline)
+            if lock_give_way(self.core.lock) and (undone or deadline <= monotonic_ns()):
+                gossip_poll(NULL, 0, GIVE_WAY_NS)
+            ready = self._wait(fds, count, 0 if undone else min(
                 deadline, self._stall_deadline(), loop_watch_deadline(&self.watch)))
+            ready -= (fds[0].revents != 0) + (fds[1].revents != 0)
             if loop_watch_look(&self.watch, &self.loop_seen_ns):
                 gossip_wake(&self.to_loop)
             if monotonic_ns() >= self._stall_deadline():
@@ -191,8 +214,12 @@ cdef class Worker:
                 undone = self.endpoint.drain_socket() & UNDONE_
             elif fds[1].revents:
                 self.endpoint.send_out()
-            if monotonic_ns() >= deadline:
+            due = monotonic_ns() >= deadline
+            if due:
                 self.endpoint.advance()
+            # A reply is written in the next pass, so the loop hears of a request's events first.
+            if self.connections is not None and (due or ready > 0):
+                tcp_serve(self.connections.table, ready > 0)
             blocked = self.endpoint.sent < self.endpoint.out.count
         return False
 
@@ -202,15 +229,14 @@ cdef class Worker:
         return gossip_load(&self.loop_seen_ns) + self.patience_ns
 
     cdef bint _wait_for_loop(self) noexcept nogil:
-        cdef pollfd[2] fds
+        cdef pollfd[1] fds              # packets and connections queue up in the kernel meanwhile
         cdef int64_t deadline
         cdef bint goes_on = True
         fds[0].fd = self.to_thread.read_fd
         fds[0].events = <short>POLLIN
-        fds[1].fd = -1                  # packets queue up in the socket's buffer meanwhile
         gossip_store(&self.silent, 1)
         while goes_on and monotonic_ns() >= self._stall_deadline():
-            self._wait(fds, INT64_MAX)
+            self._wait(fds, 1, INT64_MAX)
             gossip_drain(&self.to_thread)
             goes_on = self._before_poll(&deadline)
         gossip_store(&self.silent, 0)
@@ -222,20 +248,21 @@ cdef class Worker:
         cdef bint tell, goes_on
         lock_acquire(self.core.lock)
         goes_on = not self.stopping
-        tell = not self.told and swim_has_output(self.core.swim)
+        tell = not self.told and (swim_has_events(self.core.swim) or (
+            self.connections is not None and tcp_has_notices(self.connections.table)))
         if tell:
             self.told = True
-        deadline[0] = swim_next_deadline(self.core.swim)
+        deadline[0] = self._next_deadline(self.core.swim)
         self.sleeps_until = deadline[0]
         lock_release(self.core.lock)
         if tell:
             gossip_wake(&self.to_loop)
         return goes_on
 
-    cdef void _wait(self, pollfd* fds, int64_t deadline) noexcept nogil:
+    cdef int _wait(self, pollfd* fds, int count, int64_t deadline) noexcept nogil:
+        """Returns the number of ready descriptors."""
         cdef int64_t left = -1 if deadline == INT64_MAX else max(deadline - monotonic_ns(), 0)
-        fds[0].revents = 0
-        fds[1].revents = 0
-        if gossip_poll(fds, 2, left) < 0:
-            fds[0].revents = 0      # interrupted by a signal, which Python handles
-            fds[1].revents = 0
+        cdef int i, ready = gossip_poll(fds, count, left)
+        for i in range(count if ready < 0 else 0):
+            fds[i].revents = 0      # interrupted by a signal, which Python handles
+        return max(ready, 0)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import time
 from collections.abc import Callable
@@ -12,7 +11,8 @@ from gossip._core import Swim
 from gossip._core_events import packed
 from gossip._native.sim import PORT
 from gossip._native.udp import WAITING
-from gossip._runtime.drivers.asyncio_driver import NEVER, Driver
+from gossip._runtime.drivers.asyncio_driver import Driver
+from gossip._runtime.drivers.streams import NEVER, Handover, PortProtocol
 from gossip._virtual.host import CURRENT_PROCESS
 from gossip.errors import ClosedError
 from gossip.members import Address
@@ -20,7 +20,6 @@ from gossip.members import Address
 if TYPE_CHECKING:
     from gossip._native.udp import Endpoint, EndpointStats
     from gossip._runtime.drivers.sockets import Sockets
-    from gossip._runtime.drivers.streams import PortProtocol
     from gossip._virtual.network import Network
     from gossip._virtual.tcp import Ports, Server
 
@@ -85,26 +84,6 @@ class VirtualEndpoint:
         }
 
 
-class SharedPortProtocol(asyncio.Protocol):
-    """An incoming connection to a node's port, until its first byte arrives.
-
-    The simulator's engine carries the core's own streams. So a connection that arrives here can
-    only be meant for the other protocol that shares the port (see `share_port`).
-    """
-
-    def __init__(self, guest: PortProtocol) -> None:
-        self._port_protocol = guest
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)
-
-    def data_received(self, data: bytes) -> None:
-        if data.startswith(self._port_protocol.mark):
-            self._port_protocol.accept(self._transport, data[1:])
-        else:
-            self._transport.abort()
-
-
 class VirtualDriver(Driver):
     kind = "virtual"
     skips_events = False  # or the log level and the garbage collector would change a seeded run
@@ -126,9 +105,10 @@ class VirtualDriver(Driver):
         self._world.listeners[self._virtual_endpoint.number] = self._on_events
 
     def share_port(self, guest: PortProtocol) -> None:
+        """The engine carries the core's own streams, so each connection here is the guest's."""
         super().share_port(guest)
         self._virtual_endpoint.server = self._world.ports.listen(
-            *self.address, lambda connection: connection.attach(SharedPortProtocol(guest))
+            *self.address, lambda connection: connection.attach(Handover(guest))
         )
 
     def _on_events(self) -> None:

@@ -24,6 +24,11 @@ def names(monkeypatch: pytest.MonkeyPatch, table: dict[str, list[str]]) -> Itera
         yield
 
 
+def connections_of(node) -> list[tuple[int, int, bool]]:
+    """Each open connection's descriptor, unsent bytes of a response, and whether it is ending."""
+    return node._driver._streams.connections.streams()
+
+
 def hold_the_loop(seconds: float) -> None:
     end = time.monotonic() + seconds
     while time.monotonic() < end:

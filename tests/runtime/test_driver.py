@@ -7,7 +7,6 @@ import errno
 import logging
 import os
 import socket
-import struct
 import threading
 from contextlib import suppress
 from typing import Any
@@ -18,8 +17,12 @@ import gossip
 from gossip._core import Swim, encode_message
 from gossip._native.udp import BLOCKED, HEARS_REFUSALS, WAITING, Endpoint
 from gossip._runtime.diagnostics.rate_limit import TokenBucket
+from gossip._runtime.drivers.streams import Streams
 from gossip._util.text import printable
 from tests.support.nodes import QUICK, SECONDS_MAX, alive, next_of, node, stranger
+from tests.support.waiting import until
+
+from .helpers import connections_of
 
 pytestmark = pytest.mark.sockets(runs=4)
 
@@ -169,39 +172,10 @@ async def test_only_so_many_finished_streams_may_wait_for_their_peers(
         for reader, writer in opened:
             writer.write(b"\xff")
             assert await reader.read() == b""
-        assert a._driver is not None
-        assert len(a._driver._streams._connections) == 2
+        assert len(connections_of(a)) == 2
         for _, writer in opened:
             writer.close()
             await writer.wait_closed()
-
-
-async def test_a_stream_that_its_peer_reset_can_still_be_ended() -> None:
-    """What the loop has not seen yet: an error there would stop the rest of what is to be done."""
-    async with node("a") as a, node("b", a) as b:
-        assert a._driver is not None
-        connections = a._driver._streams._connections
-        while connections:
-            await asyncio.sleep(0)
-        with socket.create_connection(a.address) as peer:
-            peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            while not connections:
-                await asyncio.sleep(0)
-        (connection,) = connections
-        connection.end()
-        while connections:
-            await b.ping("a")
-
-
-async def test_a_call_that_is_taken_back_at_once_leaves_nothing_behind() -> None:
-    """As when a fallback ping is commanded, and the ack comes in the same turn of the loop."""
-    async with node("a") as a, node("b", a) as b:
-        assert a._driver is not None
-        streams = a._driver._streams
-        streams.command(("open", 1 << 30, b"\x7f\0\0\x01", b.address.port))
-        streams.command(("close", 1 << 30))
-        while streams._dialing:
-            await b.ping("a")
 
 
 STATE_BYTES = 20_000_000
@@ -228,15 +202,20 @@ async def rest_of(greedy: socket.socket) -> int:
 
 
 @pytest.mark.slow
-async def test_a_peer_that_does_not_read_its_reply_is_cut_off() -> None:
-    async with node("a", enable_compression=False) as a, node("b", a) as b:
+async def test_a_peer_that_does_not_read_its_reply_is_cut_off(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    # Only the time to read is short; the core's time for the request stays long.
+    monkeypatch.setattr(
+        "gossip._runtime.drivers.asyncio_driver.Streams",
+        lambda loop, _, *callbacks: Streams(loop, 0.1, *callbacks),
+    )
+    async with node("a", enable_compression=False) as a:
         a.set_local_state(os.urandom(STATE_BYTES))
-        assert a._driver is not None
-        a._driver._streams.tcp_timeout = 0.1  # the rest of it, to ask for the reply, stays long
         with socket.socket() as greedy:
             received = await call_and_read_one_byte(greedy, a)
-            while a._driver._streams._connections:
-                await b.ping("a")
+            await until(lambda: not connections_of(a))
+            assert a.stats().streams_cut_off == 1
             assert received + await rest_of(greedy) < STATE_BYTES
 
 
@@ -249,11 +228,9 @@ async def test_replies_that_nobody_reads_take_up_only_so_many_bytes(
     fields: dict[str, Any] = {"enable_compression": False, "tcp_timeout": 60.0}
     async with node("a", **fields) as a, node("b", a) as b:
         a.set_local_state(os.urandom(STATE_BYTES))
-        assert a._driver is not None
-        connections = a._driver._streams._connections
         with socket.socket() as first, socket.socket() as second:
             received = await call_and_read_one_byte(first, a)
-            while not any(each._ending for each in connections):
+            while not any(unsent and ending for _, unsent, ending in connections_of(a)):
                 await b.ping("a")
             received_too = await call_and_read_one_byte(second, a)
             while not a.stats().streams_cut_off:
@@ -290,9 +267,7 @@ async def test_a_peer_that_only_knocks_leaves_nothing_behind(
         reader, writer = await asyncio.open_connection(*a.address)
         writer.write_eof()
         assert await reader.read() == b""
-        assert a._driver is not None
-        while a._driver._streams._connections:
-            await asyncio.sleep(0)
+        await until(lambda: not connections_of(a))
         writer.close()
         await writer.wait_closed()
 
@@ -370,7 +345,7 @@ async def test_a_peer_cannot_fill_the_log(caplog: pytest.LogCaptureFixture) -> N
 
 async def test_what_a_peer_chose_cannot_break_a_line(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "gossip")
-    async with node("a") as a:
+    async with node("a", crash_evidence=False) as a:  # else the member is suspected at once
         events = a.events(gossip.MemberJoined)
         with stranger() as bare:
             packet = alive("bad?", "127.0.0.1", 9).replace(b"bad?", b"bad\xff")

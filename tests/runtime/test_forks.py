@@ -16,6 +16,8 @@ from gossip._core import encode_message
 from gossip._runtime.drivers.thread_driver import ThreadDriver
 from tests.support.nodes import SECONDS_MAX, next_of, node, stranger
 
+from .helpers import connections_of
+
 pytestmark = pytest.mark.sockets
 
 
@@ -65,12 +67,10 @@ async def test_a_child_that_keeps_its_loop_takes_no_stream_from_its_parent() -> 
 
 async def test_a_child_that_keeps_its_loop_takes_no_dial_from_its_parent() -> None:
     """The dial is under way at the fork, and the child hears first that it is through."""
-    async with node("b") as b, node("a", retry_join=0) as a:
+    async with node("b", driver="asyncio") as b, node("a", retry_join=0) as a:
         joining = asyncio.create_task(a.join(str(b.address)))
-        assert a._driver is not None
-        while not a._driver._streams._dialing:
+        while not (connections_of(a) or joining.done()):
             await asyncio.sleep(0)
-        await asyncio.sleep(0)  # its first step, which calls; the loop has not looked since
         child, ask, turned = await _child_that_turns()
         try:
             os.write(ask, b".")
@@ -80,6 +80,27 @@ async def test_a_child_that_keeps_its_loop_takes_no_dial_from_its_parent() -> No
             os.close(ask)
             await asyncio.to_thread(os.waitpid, child, 0)
         assert 0 < await b.ping("a") < 1
+
+
+async def test_a_child_that_stops_a_listener_leaves_the_streams_of_its_parent_alone() -> None:
+    """As when the child's `asyncio.run` ends, and cancels the takeover of a port."""
+    async with node("a") as a, node("b", a) as b:
+        assert a._driver is not None
+        with socket.create_server(("127.0.0.1", 0)) as other:
+            other.setblocking(False)
+            stop = a._driver.listen(other)
+            child = os.fork()
+            if child == 0:
+                try:
+                    stop()
+                finally:
+                    os._exit(0)
+            await asyncio.to_thread(os.waitpid, child, 0)
+            with socket.create_connection(other.getsockname(), SECONDS_MAX) as peer:
+                peer.sendall(_STREAM_PING)
+                assert await asyncio.to_thread(peer.recv, 100)
+            stop()
+        assert await b.ping("a") > 0
 
 
 _STREAM_PING = encode_message("ping", {"SeqNo": 7, "Node": "a"})

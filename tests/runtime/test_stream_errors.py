@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gossip._runtime.drivers.stream_errors import CORE_SUFFIXES, Cause, classify, describe
+from gossip._runtime.drivers.stream_errors import CORE_SUFFIXES, Cause, classify, error_texts
 
 
 @pytest.mark.parametrize(
@@ -24,7 +24,7 @@ def test_the_cause_does_not_depend_on_the_locale(
     number: int, cause: Cause, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "strerror", lambda _: "Verbindung fehlgeschlagen")
-    assert classify(describe(OSError(number, os.strerror(number)))) is cause
+    assert classify(error_texts.__wrapped__()[number].decode()) is cause
 
 
 @pytest.mark.parametrize("suffix", CORE_SUFFIXES)

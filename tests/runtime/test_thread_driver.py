@@ -244,15 +244,10 @@ async def test_a_node_without_a_descriptor_for_its_thread_leaves_no_socket(
         await gossip.Memberlist("a", bind="127.0.0.1:0").start()
 
 
-def test_a_call_between_two_runs_of_the_loop_ends_the_streams_that_are_due() -> None:
+def test_a_silent_stream_is_ended_while_the_loop_rests() -> None:
     with asyncio.Runner() as runner:
         a = runner.run(node("a", driver="thread", tcp_timeout=0.05).start())
-        with socket.create_connection(a.address) as silent:
-            while not a.stats().core["streams_open"]:
-                runner.run(asyncio.sleep(0))
-            while not a.stats().core["streams_failed"]:
-                pass  # the thread gives it up, and its close waits for the loop
-            a.broadcast(b"")
-            silent.settimeout(SECONDS_MAX)
+        with socket.create_connection(a.address, SECONDS_MAX) as silent:
             assert silent.recv(1) == b""
+        assert a.stats().core["streams_failed"] == 1
         runner.run(a.close())

@@ -10,15 +10,16 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, cast
 
 import pytest
 
 import gossip
-from gossip._runtime.drivers.streams import Streams
+from gossip._io.tcp import TCP_KEEPIDLE
 from tests.support import waiting
 from tests.support.nodes import SECONDS_MAX, node
 from tests.support.processes import running
+
+from .helpers import connections_of
 
 pytestmark = pytest.mark.sockets
 
@@ -63,12 +64,14 @@ async def test_two_nodes_watch_each_other_and_part_without_a_probe() -> None:
     async with node("a", **WATCHING, report_pings=True) as a:
         async with node("b", a, **WATCHING) as b:
             await until(a, lambda core: core["members_watched"] == core["watched_by"] == 1)
-            assert b.stats().core["streams_open"] == 0
-            assert a._driver is not None
-            for connection in a._driver._streams._connections:
-                with socket.socket(fileno=os.dup(connection.descriptor())) as sock:
+            await waiting.until(lambda: not b.stats().core["streams_open"])
+            while len(connections := connections_of(a)) != 2:  # one dialed, one accepted
+                await a.ping("b")
+            for descriptor, *_ in connections:
+                with socket.socket(fileno=os.dup(descriptor)) as sock:
+                    assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
                     assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
-                    assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 120
+                    assert sock.getsockopt(socket.IPPROTO_TCP, TCP_KEEPIDLE) == 120
         await waiting.until(lambda: not a.stats().core["members_watched"])
         assert a.stats().core["watches_ended"] == 0
 
@@ -78,9 +81,9 @@ import socket
 socket.TCP_KEEPALIVE = socket.TCP_KEEPIDLE
 del socket.TCP_KEEPIDLE, socket.TCP_INFO
 import gossip._virtual.tcp
-from gossip._io.tcp import keep_alive
+from gossip._io.tcp import tune
 with socket.socket() as sock:
-    keep_alive(sock)
+    tune(sock)
     print(sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPALIVE))
 """
 
@@ -106,25 +109,3 @@ async def test_the_end_of_a_process_is_noticed_though_its_child_lives() -> None:
             child.wait()  # its connections may end before its other sockets do
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as successor:
                 successor.bind((port.host, port.port))  # nobody has it any more
-
-
-class Refusals:
-    """What streams tell of the dials that failed."""
-
-    def __init__(self) -> None:
-        self.told: asyncio.Queue[tuple[int, str, bool]] = asyncio.Queue()
-
-    def stream_failed(self, stream: int, text: str, now: int, refused: bool = False) -> None:
-        self.told.put_nowait((stream, text, refused))
-
-
-async def test_a_refused_dial_is_told_as_one() -> None:
-    """The system there lives, and has no such process: no other failure says so much."""
-    core = Refusals()
-    streams = Streams(asyncio.get_running_loop(), cast(Any, core), lambda: None, 10.0)
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))  # and does not listen
-        streams.command(("open", 7, bytes((127, 0, 0, 1)), closed.getsockname()[1]))
-        told = await asyncio.wait_for(core.told.get(), SECONDS_MAX)
-    assert told == (7, "connection refused", True)
-    await streams.close()

@@ -78,8 +78,8 @@ async def _exchange(
 
 
 async def answers_pings(address: Address, keys: Sequence[bytes], label: str) -> bool:
-    """Whether the node responds to a UDP ping. Its packet thread does so even while its event loop
-    is stalled and TCP gets no response."""
+    """Whether the node responds to a UDP ping. Up to release 0.5, the packet thread does so while
+    the event loop is stalled and TCP gets no response."""
     return await ping(address, keys, label, PING_SECONDS) == "answered"
 
 
@@ -123,7 +123,8 @@ async def report_at(
 ) -> report_request.Report:
     """Returns a node's report about itself, and about this key of its apps. Raises RequestError."""
     question = report_request.encode_request(key)
-    header = {"UserMsgLen": len(question), "Wait": round(seconds * 1000)}
+    # Longer than our own timeout: the packet thread of a blocked node closes the stream then.
+    header = {"UserMsgLen": len(question), "Wait": round((seconds + TIMEOUT_SECONDS) * 1000)}
     message = encode_message("userHeader", header) + question
     error, response = await _exchange(address, keys, label, message, seconds)
     if error or "user_msg" not in response:

@@ -24,7 +24,6 @@ from gossip._aead import Backend
 from gossip._core import Identities, Scratch, Swim
 from gossip._core_events import ROW_NAME, ROW_PORT, CoreEvent, event_of, packed
 from gossip._io import clock, fork_safety, limits
-from gossip._io.accept_loop import Listener
 from gossip._io.addresses import choose_advertised
 from gossip._io.cleanup_steps import close_all
 from gossip._io.files import on_disk
@@ -43,7 +42,7 @@ from gossip._runtime.drivers.layer_interface import UpperLayer
 from gossip._runtime.drivers.loop_lag import LoopLagMonitor
 from gossip._runtime.drivers.pending_calls import PendingCalls
 from gossip._runtime.drivers.sockets import Sockets, open_sockets, watch
-from gossip._runtime.drivers.streams import PortProtocol, Streams
+from gossip._runtime.drivers.streams import NEVER, LoopPoller, PortProtocol, Streams
 from gossip._runtime.handles.subscriptions import EventBus
 from gossip._runtime.join.advertise_address import AdvertiseAddress
 from gossip._runtime.requests.reply import ReplyOnce
@@ -69,7 +68,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-NEVER = (1 << 63) - 1
 _MS = 1_000_000
 
 
@@ -122,12 +120,12 @@ class Driver:
         self.advertise_address = AdvertiseAddress(self, config, self.sockets.address)
         self._streams = Streams(
             self.loop,
-            self.core,
-            self.pump,
             config.tcp_timeout,
             self._on_exhausted,
-            self.advertise_address.connected,
+            self.advertise_address.connected if self.advertise_address.is_automatic else None,
         )
+        self._poller: LoopPoller | None = None
+        self._stop_accepting: Callable[[], None] = lambda: None
         self._admission = (
             self.admission_class(self.loop, config.accept_member, self._admit)
             if config.accept_member
@@ -208,13 +206,19 @@ class Driver:
         self.core.start(clock.monotonic_ns(), int(time.time()))
         self._open_packets()
 
-    def listen(self, sock: socket.socket) -> Listener:
-        """Accepts streams on one more socket, until the caller closes the listener."""
-        return self._streams.make_listener(sock)
+    def accept_streams(self) -> None:
+        """Call this after `share_port`: from now on the packet thread may read any connection."""
+        if self._streams.connections is not None:
+            self._stop_accepting = self._streams.accept(self.sockets.tcp)
+
+    def listen(self, sock: socket.socket) -> Callable[[], None]:
+        """Accepts streams on one more socket. Call the result before closing that socket."""
+        self._streams.listen(sock)
+        return self._streams.accept(sock)
 
     def share_port(self, protocol: PortProtocol) -> None:
         """Registers another protocol on the gossip port. It is closed with the node."""
-        self._streams.port_protocol = protocol
+        self._streams.share_port(protocol)
 
     async def close(self) -> None:
         """Stops immediately, without notifying peers. The endpoint is detached first, so that no
@@ -234,8 +238,9 @@ class Driver:
             ),
             *(() if self._admission is None else (self._admission.close,)),
             self.layer.close,
+            self._stop_accepting,
+            self.sockets.close,  # first: a peer probes the port as soon as its connection ends
             self._streams.close,
-            self.sockets.close,
             *(() if self._streams.port_protocol is None else (self._streams.port_protocol.close,)),
             self.tasks.close,
             self.core.shutdown,
@@ -254,10 +259,15 @@ class Driver:
             await on_disk(self.loop, self._trace.close)
 
     def _open_packets(self) -> None:
-        """Begins to pass packets to the core."""
+        """Begins to pass packets and the bytes of streams to the core."""
+        connections = self._streams.open(self.endpoint)
+        self._poller = LoopPoller(self.loop, connections, partial(self._process_output, WAITING))
+        self._streams.wake = self._poller.update
         self._unwatch_reads = watch(self.loop, self.sockets.udp, self._on_readable)
 
     def _close_packets(self) -> None:
+        if self._poller is not None:
+            self._poller.stop()
         if self._unwatch_reads is not None:
             self._unwatch_reads()
         if self._timer is not None:
@@ -484,13 +494,17 @@ class Driver:
         self._arm_timer()
 
     def _drain_core(self) -> None:
-        """Executes the core's stream commands and dispatches its events, in order."""
-        for command in self.core.commands():
-            self._streams.command(command)
+        """Serves the streams, unless a thread does that, and dispatches the events in order."""
+        if self._poller is not None:
+            self._poller.serve()
+        self._streams.handle_notices()
         for event in self.core.events(limits.EVENTS_AT_ONCE):
             self._dispatch(event)
-        if self.core.waiting:
+        if self._has_output():
             self.pump_soon()
+
+    def _has_output(self) -> bool:
+        return self.core.waiting
 
     def pump_soon(self) -> None:
         """Schedules a pump for the next loop iteration, so that other callbacks run first."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import os
 from enum import Enum, auto
+from functools import cache
 
 
 class Cause(Enum):
@@ -38,11 +39,12 @@ _SUFFIXES = {
 }
 
 
-def describe(error: Exception) -> str:
-    """Returns the short text with which a failed stream is reported to the core."""
-    if isinstance(error, OSError) and error.errno:
-        return _OS_TEXTS.get(error.errno) or os.strerror(error.errno).lower()
-    return str(error) or type(error).__name__
+@cache
+def error_texts() -> tuple[bytes, ...]:
+    """The short texts with which failed streams are reported to the core, by errno."""
+    numbers = range(1, max(errno.errorcode) + 1)
+    texts = (_OS_TEXTS.get(number) or os.strerror(number).lower() for number in numbers)
+    return b"unknown error", *(text.encode(errors="replace") for text in texts)
 
 
 def classify(text: str) -> Cause:

@@ -1,8 +1,8 @@
-"""The thread driver: handles packets and timers on a thread that runs without the GIL.
+"""The thread driver: handles packets, streams and timers on a thread that runs without the GIL.
 
-The thread (`worker.pyx`) receives packets, runs the core and sends its replies. Streams, events
-and user calls stay on the event loop, as in the asyncio driver. The thread wakes the loop once per
-batch of core output. The loop wakes the thread when a call moves the core's deadline earlier.
+The thread (`worker.pyx`) receives, runs the core and sends its replies. Events and user calls stay
+on the event loop, as in the asyncio driver. The thread wakes the loop once per batch of events. The
+loop wakes the thread when a call queues a stream command, or moves the core's deadline earlier.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from gossip._native.udp import WAITING, Endpoint
 from gossip._native.worker import Worker
 from gossip._runtime.drivers.asyncio_driver import Driver
 from gossip._runtime.drivers.layer_interface import UpperLayer
+from gossip._runtime.drivers.streams import NEVER
 from gossip._runtime.handles.subscriptions import EventBus
 from gossip._util.exit_hooks import register_exit_hook
 from gossip.config import Config
@@ -36,7 +37,6 @@ if TYPE_CHECKING:
     from gossip._native.udp import EndpointStats
     from gossip._runtime.diagnostics.packet_trace import Trace
 
-_NEVER = (1 << 63) - 1
 _NOISE_NS = 15_000  # the error of a measurement of the other threads' processor time
 _PACKET_THREAD_NS = 1_000_000  # what another node's thread uses between two such measurements
 _log = logging.getLogger("gossip")
@@ -64,13 +64,17 @@ class ThreadDriver(Driver):
         self._thread_endpoint = Endpoint(udp, self.sockets.ipv6, self.core, apart=True)
         try:
             self._worker = Worker(
-                self._thread_endpoint, patience_ns=round(self._stall_timeout * 1e9) or _NEVER
+                self._thread_endpoint,
+                self._streams.open(self._thread_endpoint),
+                patience_ns=round(self._stall_timeout * 1e9) or NEVER,
             )
         except OSError as error:
+            self._streams.connections = None  # releases its descriptor
             self.sockets.close()
             reason = os.strerror(error.errno or 0).lower()
             text = f"cannot start the thread of node {name}: {reason}"
             raise BindError(error.errno, text) from error
+        self._streams.wake = self._worker.wake
         self._stop: weakref.finalize[[Worker, threading.Thread, int], ThreadDriver] | None = None
         if aead.needs_gil and keyring.keys:
             text = (
@@ -161,6 +165,9 @@ class ThreadDriver(Driver):
         if self._worker.asked_at():
             self.lag_monitor.beat()
         self._process_output(WAITING)
+
+    def _has_output(self) -> bool:
+        return self.core.has_events  # the commands are the thread's
 
     def _arm_timer(self) -> None:
         self._worker.hurry()

@@ -52,7 +52,7 @@ class AdvertiseAddress:
         self._bound = bound
         self._port = config.bind_address.port
         self._advertise = config.advertise
-        self._automatic = config.advertise is None and addresses.is_unspecified(bound.host)
+        self.is_automatic = config.advertise is None and addresses.is_unspecified(bound.host)
         self._unreached_ns = round(limits.UNREACHED_PROBES * config.probe_interval * 1e9)
         self._tried = {node.address.host}
         self._local = addresses.is_local(node.address.host)
@@ -74,9 +74,9 @@ class AdvertiseAddress:
             self._warn_of_fixed_port()
 
     def connected(self, host: str) -> None:
-        """Called with the local address of each new connection, before anything is sent on it."""
+        """Called with the local address of a new connection, before anything is sent on it."""
         current = self._node.address.host
-        if not self._automatic or host == current or self._node.core.member_count > 1:
+        if not self.is_automatic or host == current or self._node.core.member_count > 1:
             return
         if (
             addresses.is_reachable(host)
@@ -98,7 +98,7 @@ class AdvertiseAddress:
     def after_join(self, seed: Address) -> None:
         """Called after a successful push/pull with a seed."""
         self._seed = seed
-        if self._automatic and self._duplicates:
+        if self.is_automatic and self._duplicates:
             self._request_source(seed, _no_op)
 
     # Diagnosing failures.
@@ -152,9 +152,9 @@ class AdvertiseAddress:
         report_other_cause = (
             partial(self._warn, member.name, member.address, text) if lives else _no_op
         )
-        if self._automatic and self._seed is not None:
+        if self.is_automatic and self._seed is not None:
             self._request_source(self._seed, report_other_cause)
-        elif not self._automatic or member.name in self._duplicates:
+        elif not self.is_automatic or member.name in self._duplicates:
             report_other_cause()
         # An automatic address warns only the second time, as the other member may still switch.
         self._duplicates.add(member.name)
@@ -180,7 +180,7 @@ class AdvertiseAddress:
             host = self._bound.host
         if host in ("", current.host):
             report_other_cause()
-        elif self._automatic and host not in self._tried and not self._is_taken(host):
+        elif self.is_automatic and host not in self._tried and not self._is_taken(host):
             self._move(host, introduced=True)
         else:
             text = (

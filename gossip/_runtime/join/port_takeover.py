@@ -77,7 +77,7 @@ class PortTakeover:
                 sockets.held = shared_port.hold(self._bind)
                 sockets.entry = local_nodes.register(self._bind, self._label, self._bind.port)
                 local_nodes.mark_informed(sockets.entry)  # this node has another entry
-                stack.callback(driver.listen(sockets.tcp).close)
+                stack.callback(driver.listen(sockets.tcp))
             except OSError:
                 # A node that starts or ends has the port for a moment without its marker.
                 self._taken_polls += 1

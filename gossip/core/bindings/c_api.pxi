@@ -73,6 +73,30 @@ cdef void swim_stream_failed(swim_t* s, uint32_t stream, const char* text, bint 
         session_failed(s, stream, text, strlen(text), refused)
 
 
+cdef void swim_stream_given_away(swim_t* s, uint32_t stream, int64_t now_ns,
+                                 batch_t* out) noexcept nogil:
+    """Ends a stream whose connection belongs to another protocol."""
+    cdef session_t* session = session_find(s, stream)
+    swim_enter(s, now_ns, out)
+    if s.started and session != NULL:
+        session_end(s, session, NULL, 0)
+
+
+cdef void swim_short(swim_t* s, int64_t now_ns, batch_t* out) noexcept nogil:
+    """Closes nonessential streams, because file descriptors have run out."""
+    swim_enter(s, now_ns, out)
+    if s.started:
+        suspend_watches(s)
+
+
+cdef bint swim_may_move(const swim_t* s, const addr_t* local) noexcept nogil:
+    """Whether this node is alone, and a connection's local address is neither the advertised one
+    nor on loopback."""
+    cdef bint loopback = (local.ip[0] == 127 if local.len == 4
+                          else memcmp(local.ip, b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\1", 16) == 0)
+    return s.table.order_count <= 1 and not loopback and not addr_same_ip(local, &s.address)
+
+
 cdef bint swim_pop_command(swim_t* s, command_t* command) noexcept nogil:
     """Pops the oldest stream command. Free its bytes with `command_free`."""
     return command_pop(s, command)

@@ -10,6 +10,10 @@
 # The rules also apply to free-threaded Python, because its garbage collector waits for each thread
 # that has not "released the GIL".
 #
+# A mutex is not fair: the worker thread would take it again for each slice of a long push/pull,
+# before a waiting thread has woken up. So a thread that must wait holds `gate` meanwhile, and the
+# worker goes through that gate between two passes.
+#
 # The cores of a simulation share the reentrant lock of their `Scratch`. No worker thread ever waits
 # for that lock, so its holder may run Python code.
 
@@ -32,6 +36,10 @@ cdef extern from "<pthread.h>" nogil:
 
 cdef struct lock_t:
     pthread_mutex_t mutex
+    pthread_mutex_t gate
+    uint64_t wanted         # atomic: a waiting thread will release the lock to take the GIL first
+    uint64_t passes         # atomic: how often the worker has gone through the gate
+    uint64_t longest_wait   # atomic: in such passes
     uint64_t process        # the fork count when the lock was created
 
 # The number of forks between the original process and this one. A forked child may inherit the lock
@@ -49,10 +57,11 @@ pthread_atfork(NULL, NULL, forked_child)
 
 
 cdef lock_t* lock_new(bint recursive) noexcept:
-    cdef lock_t* lock = <lock_t*>malloc(sizeof(lock_t))
+    cdef lock_t* lock = <lock_t*>calloc(1, sizeof(lock_t))
     cdef pthread_mutexattr_t attributes
     if lock != NULL:
         lock.process = process
+        pthread_mutex_init(&lock.gate, NULL)
         pthread_mutexattr_init(&attributes)
         if recursive:
             pthread_mutexattr_settype(&attributes, PTHREAD_MUTEX_RECURSIVE)
@@ -69,13 +78,35 @@ cdef bint lock_is_forked(const lock_t* lock) noexcept nogil:
 cdef void lock_free(lock_t* lock) noexcept nogil:
     if lock != NULL and not lock_is_forked(lock):
         pthread_mutex_destroy(&lock.mutex)
+        pthread_mutex_destroy(&lock.gate)
         free(lock)
+
+
+cdef void lock_wait(lock_t* lock) noexcept nogil:
+    pthread_mutex_lock(&lock.gate)
+    cdef uint64_t before = gossip_read(&lock.passes)
+    pthread_mutex_lock(&lock.mutex)
+    cdef uint64_t passes = gossip_read(&lock.passes) - before + (before > 0)  # and the running one
+    gossip_write(&lock.longest_wait, max(gossip_read(&lock.longest_wait), passes))
+    pthread_mutex_unlock(&lock.gate)
+
+
+cdef bint lock_give_way(lock_t* lock) noexcept nogil:
+    """Lets a waiting thread have the lock first. Returns True, once for each wait, if that thread
+    is now taking the GIL, and will then try the lock again."""
+    cdef bint wanted
+    pthread_mutex_lock(&lock.gate)
+    pthread_mutex_unlock(&lock.gate)
+    gossip_count(&lock.passes, 1)
+    wanted = gossip_read(&lock.wanted)
+    gossip_write(&lock.wanted, 0)
+    return wanted
 
 
 cdef void lock_acquire(lock_t* lock) noexcept nogil:
     """Acquires the lock; NULL is a no-op. Never call this with the GIL held."""
-    if lock != NULL:
-        pthread_mutex_lock(&lock.mutex)
+    if lock != NULL and pthread_mutex_trylock(&lock.mutex) != 0:
+        lock_wait(lock)
 
 
 cdef void lock_release(lock_t* lock) noexcept nogil:
@@ -91,5 +122,6 @@ cdef void lock_acquire_with_gil(lock_t* lock) noexcept:
         return
     while pthread_mutex_trylock(&lock.mutex) != 0:
         with nogil:
-            pthread_mutex_lock(&lock.mutex)
+            gossip_write(&lock.wanted, 1)
+            lock_wait(lock)
             pthread_mutex_unlock(&lock.mutex)

@@ -353,6 +353,16 @@ cdef class Swim:
         self._release()
         return bool(waiting)
 
+    @property
+    def has_events(self):
+        cdef bint some = swim_has_events(self._acquire())
+        self._release()
+        return bool(some)
+
+    @property
+    def longest_lock_wait(self):
+        return 0 if self.lock == NULL else gossip_read(&self.lock.longest_wait)
+
     def commands(self):
         cdef command_t command
         cdef bint more
@@ -387,13 +397,6 @@ cdef class Swim:
 
     def stream_ended(self, uint32_t stream, int64_t now):
         session_ended(self._enter(now), stream)
-        self._release()
-
-    def stream_given_away(self, uint32_t stream, int64_t now):
-        cdef swim_t* s = self._enter(now)
-        cdef session_t* session = session_find(s, stream)
-        if session != NULL:
-            session_end(s, session, NULL, 0)
         self._release()
 
     def stream_failed(self, uint32_t stream, str text, int64_t now, bint refused=False):

@@ -230,5 +230,13 @@ cdef int64_t swim_next_deadline(swim_t* s) noexcept nogil:
     return s.now_ns if swim_has_work(s) else timers_next(&s.timers)
 
 
+cdef bint swim_has_commands(const swim_t* s) noexcept nogil:
+    return s.commands.count > 0
+
+
+cdef bint swim_has_events(const swim_t* s) noexcept nogil:
+    return s.events.count > 0 or s.events.lost > 0
+
+
 cdef bint swim_has_output(swim_t* s) noexcept nogil:
-    return s.events.count > 0 or s.commands.count > 0 or s.events.lost > 0
+    return swim_has_events(s) or swim_has_commands(s)

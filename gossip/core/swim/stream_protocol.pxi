@@ -262,6 +262,9 @@ cdef void session_serve(swim_t* s, session_t* session) noexcept nogil:
             return
         if heard == USER_STREAM_FULL:
             stream_fail(reader, b"too many questions wait for an answer there; try again", True)
+        elif heard == USER_STREAM_UNREAD:
+            stream_fail(reader, b"too many messages wait for the program there; try again", True)
+        if heard != USER_STREAM_DONE:
             refuse_stream(s, session)
             return
     else:

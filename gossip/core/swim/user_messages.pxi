@@ -5,18 +5,20 @@ cdef enum UserStream:
     USER_STREAM_DONE                  # the stream is finished
     USER_STREAM_PENDING                  # the stream waits for the response to a request
     USER_STREAM_FULL                  # too many streams are waiting for responses
+    USER_STREAM_UNREAD                # the event queue has no room for the message
 
 
-cdef void emit_message(swim_t* s, slice_t payload, uint32_t sender, session_t* session,
+cdef bint emit_message(swim_t* s, slice_t payload, uint32_t sender, session_t* session,
                        uint32_t question) noexcept nogil:
-    """Emit a message event. `sender` is a row or NONE. `session` is NULL for a datagram."""
+    """Emit a message event, unless the queue is full. `sender` is a row or NONE. `session` is NULL
+    for a datagram."""
     cdef event_t event = event_of(EVENT_MESSAGE)
     event.fields.message.source = s.source if session == NULL else session.peer
     event.fields.message.reliable = session != NULL
     event.fields.message.question = question
     if sender != NONE:
         event.identity = row_at(s, sender).identity
-    events_push(&s.events, &event, payload)
+    return events_push(&s.events, &event, payload)
 
 
 cdef sender_t* user_sender(swim_t* s, slice_t payload, uint32_t wait_ms) noexcept nogil:
@@ -101,11 +103,11 @@ cdef int handle_stream_message(swim_t* s, session_t* session) noexcept nogil:
         sender = find_row(s, header.sender)
         if sender != NONE and not is_member(row_at(s, sender)):
             sender = NONE
-    if header.wait == 0:
-        emit_message(s, reader.user, sender, session, 0)
-        return USER_STREAM_DONE
-    if count_pending_requests(s) >= QUESTIONS_HELD_MAX:
+    if header.wait and count_pending_requests(s) >= QUESTIONS_HELD_MAX:
         return USER_STREAM_FULL
-    emit_message(s, reader.user, sender, session, session.stream)
+    if not emit_message(s, reader.user, sender, session, session.stream if header.wait else 0):
+        return USER_STREAM_UNREAD
+    if header.wait == 0:
+        return USER_STREAM_DONE
     hold_request(s, session, header.wait)
     return USER_STREAM_PENDING

@@ -1,4 +1,4 @@
-"""Runs the program of docs/install.md with other Pythons: two of them form an encrypted pool.
+"""Runs the first program of README.md with other Pythons: two of them form an encrypted pool.
 
 Usage: python ci/first_program.py PYTHON [PYTHON]. Each is a command line, so that one can be an
 emulator with its Python. The second node joins the first, then leaves it. Exits 1 and shows what
@@ -18,7 +18,7 @@ import tempfile
 import threading
 from pathlib import Path
 
-PAGE = Path(__file__).resolve().parents[1] / "docs/install.md"
+PAGE = Path(__file__).resolve().parents[1] / "README.md"
 PATIENCE = 300.0  # seconds; an emulated Python takes many of them to start
 
 

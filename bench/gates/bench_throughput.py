@@ -55,7 +55,9 @@ def cost_of_go(kind: str, key: str) -> float:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_packets_over_loopback(kind: str, paired: Any, figures: Figures, headline: Any) -> None:
+def test_packets_over_loopback(
+    kind: str, paired: Any, figures: Figures, headline: Any, extra: dict[str, Any]
+) -> None:
     key = packets.KEY.hex() if kind == "encrypted" else ""
     nodes = ours, server = lab.ours(driver="auto", key=key), lab.c_server(batch=16)
     with lab.running(*nodes):
@@ -68,3 +70,5 @@ def test_packets_over_loopback(kind: str, paired: Any, figures: Figures, headlin
     headline("rate", KINDS[kind], "", 1e9 / taken, name, *(1e9 / each for each in go))
     if kind == "ping":
         headline("packet", "a ping and its ack, with the kernel's work", "ns", taken, name, *go)
+        servers = "a bare C server", "gossip-core", "Go's memberlist"
+        extra["default_ping"] = dict(zip(servers, (least, taken, *go), strict=False))

@@ -81,7 +81,15 @@ def pictures(extra: Mapping[str, Any]) -> list[str]:
         for who, cost in costs.items()
     }
     return [
-        bars("ping", "Processor time of one ping and its ack", "us", microseconds(ping)),
+        bars(
+            "default_ping",
+            "Processor time of one ping and its ack, among 1,000 members",
+            "us",
+            microseconds(extra["default_ping"]),
+        ),
+        bars(
+            "ping", "A ping and its ack, with other drivers and settings", "us", microseconds(ping)
+        ),
         bars(
             "claims", "A ping with five alives, until the node is idle", "us", microseconds(claims)
         ),

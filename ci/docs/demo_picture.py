@@ -1,4 +1,4 @@
-"""Takes the picture of `gossip demo` in README.md: `python -m ci.docs.demo_picture`."""
+"""Takes the picture of `gossip demo` in docs/install.md: `python -m ci.docs.demo_picture`."""
 
 from __future__ import annotations
 

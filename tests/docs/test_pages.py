@@ -78,15 +78,20 @@ def running(text: str, folder: Path, name: str, *arguments: str) -> Iterator[Run
 
 
 @pytest.mark.slow
-def test_the_program_of_the_install_page_makes_a_pool(tmp_path: Path) -> None:
-    program = block("docs/install.md", "sys.argv")
-    with running(program, tmp_path, "web-1", "web-1") as first:
-        first.until("MembersSnapshot ['web-1']")
-        with running(program, tmp_path, "web-2", "web-2") as second:
-            first.until("MemberJoined ['web-1', 'web-2']")
-            second.until("MembersSnapshot")
-            assert second.end(signal.SIGTERM) == 0
-            first.until("MemberLeft")
+def test_the_first_program_of_the_readme_prints_what_is_shown(tmp_path: Path) -> None:
+    program = block("README.md", "sys.argv")
+    _, alone, two, three, failed = block("README.md", "pool.py web-1").splitlines()
+    with ExitStack() as stack:
+        nodes = []
+        for name, line in ("web-1", alone), ("web-2", two), ("web-3", three):
+            nodes.append(stack.enter_context(running(program, tmp_path, name, name)))
+            nodes[0].until(line)
+            nodes[-1].until("MembersSnapshot")
+        first, second, third = nodes
+        second.end(signal.SIGKILL)
+        first.until(failed)
+        assert third.end(signal.SIGTERM) == 0
+        first.until("MemberLeft ['web-1']")
         assert first.end(signal.SIGINT) == 0
 
 

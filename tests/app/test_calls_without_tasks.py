@@ -5,6 +5,7 @@ import asyncio
 import contextvars
 import signal
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
@@ -177,6 +178,24 @@ def test_a_burst_keeps_its_order(pair):
 
     caller.calls.app.bridge.wait(burst)
     assert owner.order == [*range(50)]
+
+
+def test_the_loop_runs_between_threads_that_are_slow_to_start(monkeypatch):
+    def slow_start(*args):
+        time.sleep(2 * limits.BATCH_OF_CALLS_SECONDS)  # as while other threads compute
+        starts.append(len(in_this_turn))
+        in_this_turn.append(None)
+        asyncio.get_running_loop().call_soon(in_this_turn.clear)
+        start(*args)
+
+    async def burst():
+        await asyncio.gather(*(owner.echo.aio.at("owner", b"") for _ in range(5)))
+
+    starts, in_this_turn, start = [], [], Threads.start
+    monkeypatch.setattr(Threads, "start", slow_start)
+    with member("owner") as owner:
+        owner.calls.app.bridge.wait(burst)
+    assert starts == [0] * 5
 
 
 def test_a_blocking_call_ends_at_its_timeout(pair):

@@ -18,6 +18,7 @@ cdef class Service(Owners):
     cdef dict keys
     cdef bint is_async, has_dict
     cdef Run unstarted  # the latest call that waits for its task, which no other may overtake
+    cdef double spent   # on beginnings without a task, since the latest call that got one
 
     def __init__(self, spec, group, Places queue not None):
         self.spec, self.function, self.code = spec, spec.name, spec.code
@@ -46,12 +47,16 @@ cdef class Server:
         if fields is None or self.app.closed:
             return self.app.dispatch(peer, id, data)
         cdef Run run = Run(self, peer, None, fields)
-        run.id, self.runs[run], self.app.dispatched_at = id, None, clock()
+        cdef double now = clock()
+        run.id, self.runs[run], self.app.dispatched_at = id, None, now
         if run.is_direct and not run.served.is_async and self.threads.are_real:
-            if run.served.unstarted is None:
+            # A new thread may be slow to start. The rest of such a burst begins in batches.
+            if run.served.unstarted is None and run.served.spent < self.batch_seconds:
                 run.context = copy_context()
-                return run.context.run(run._start_in_thread)
-            run.served.unstarted = run
+                run.context.run(run._start_in_thread)
+                run.served.spent += clock() - now
+                return
+            run.served.unstarted, run.served.spent = run, 0
         run.task = self.runs[run] = self.spawn(self.serve(run))
 
 

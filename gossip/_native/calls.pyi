@@ -110,7 +110,7 @@ class Run:
 
     served: Any
     peer: Any
-    task: asyncio.Task[Any]
+    task: Any
     data = chain = b""
     timeout = start_by = deadline = 0.0
     overloaded = nested = is_direct = False
@@ -120,7 +120,7 @@ class Run:
     callers: tuple[Any, ...]
     refusal: bytes | None
     outcome: tuple[Any, BaseException | None] | None
-    def __init__(self, server: Server, peer: Any, task: object, fields: list[Any]) -> None: ...
+    def __init__(self, server: Server, peer: Any, fields: list[Any]) -> None: ...
     def begin_now(self) -> bool:
         """Reads the call, and begins it unless it must wait or has a `refusal`."""
     def begin(self) -> None:

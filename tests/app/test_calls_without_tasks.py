@@ -4,6 +4,7 @@ these tests use real threads and sockets."""
 import asyncio
 import contextvars
 import signal
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -196,6 +197,23 @@ def test_the_loop_runs_between_threads_that_are_slow_to_start(monkeypatch):
     with member("owner") as owner:
         owner.calls.app.bridge.wait(burst)
     assert starts == [0] * 5
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="eager tasks are new in Python 3.12")
+def test_calls_run_under_an_eager_task_factory_of_the_program(pair):
+    owner = pair[0]
+
+    @owner.function
+    async def rest(turns: int) -> int:
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        return turns
+
+    async def burst():
+        asyncio.get_running_loop().set_task_factory(asyncio.create_eager_task_factory(asyncio.Task))
+        return await asyncio.gather(*(rest.aio.at("owner", turns) for turns in range(4)))
+
+    assert owner.calls.app.bridge.wait(burst) == [0, 1, 2, 3]
 
 
 def test_a_blocking_call_ends_at_its_timeout(pair):

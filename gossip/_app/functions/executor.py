@@ -118,10 +118,10 @@ class Executor(Server):
         """`start_by` is a time of this member's monotonic clock. `overloaded` says that the
         caller has more calls of this function than can begin in time."""
         fields = [None, name, data, by_key, timeout, chain, trace, start_by, overloaded]
-        return await self.serve(Run(self, peer, asyncio.current_task(), fields))
+        return await self.serve(Run(self, peer, fields))
 
     async def serve(self, run: Run) -> bytes:
-        response = b""
+        response, run.task = b"", run.task or asyncio.current_task()
         try:
             if run.begin_now() or not (response := run.refusal or await self._admit(run)):
                 response = await (self._run(run) if run.is_direct else self._run_in_group(run))

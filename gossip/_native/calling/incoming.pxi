@@ -46,7 +46,7 @@ cdef class Server:
         cdef list fields = read_fields(data)
         if fields is None or self.app.closed:
             return self.app.dispatch(peer, id, data)
-        cdef Run run = Run(self, peer, None, fields)
+        cdef Run run = Run(self, peer, fields)
         cdef double now = clock()
         run.id, self.runs[run], self.app.dispatched_at = id, None, now
         if run.is_direct and not run.served.is_async and self.threads.are_real:
@@ -57,7 +57,7 @@ cdef class Server:
                 run.served.spent += clock() - now
                 return
             run.served.unstarted, run.served.spent = run, 0
-        run.task = self.runs[run] = self.spawn(self.serve(run))
+        run.start_task()
 
 
 cdef list read_fields(bytes data):
@@ -79,12 +79,12 @@ cdef list read_fields(bytes data):
 cdef class Run:
     cdef Server server
     cdef readonly Service served
-    cdef readonly object peer, task, argument, outcome
+    cdef readonly object peer, argument, outcome
     cdef readonly bytes data, key, chain, refusal
     cdef str trace
     cdef readonly double timeout, start_by, deadline
     cdef readonly bint overloaded
-    cdef public object arguments, callers
+    cdef public object task, arguments, callers
     cdef public bint nested, is_direct
     cdef object id, context
     cdef object view    # in which it was admitted, if nothing else decided that
@@ -94,10 +94,10 @@ cdef class Run:
     cdef int step
     cdef bint by_key
 
-    def __init__(self, Server server not None, peer, task, list fields not None):
+    def __init__(self, Server server not None, peer, list fields not None):
         (_, name, self.data, self.by_key, self.timeout, self.chain, self.trace, self.start_by,
          self.overloaded) = fields
-        self.server, self.peer, self.task = server, peer, task
+        self.server, self.peer = server, peer
         if server.app.serve and (served := server.served.get(name)) is not None:
             self.served = served
             self.is_direct = self.served.is_direct and (self.by_key or not self.served.has_dict)
@@ -122,6 +122,12 @@ cdef class Run:
         self.deadline, self.step = <double>server.loop_time() + self.timeout, READ
         server.calls += 1
         return None
+
+    cdef object start_task(self):
+        task = self.server.spawn(self.server.serve(self))
+        if self.step != ENDED:  # the program's task factory may be eager
+            self.task = self.server.runs[self] = task
+        return task
 
     cpdef bint begin_now(self) except -1:
         if self.step >= HOLDS:
@@ -262,5 +268,5 @@ cdef class Run:
         self.continue_in_task()
 
     cdef object continue_in_task(self):
-        self.task = self.server.runs[self] = self.server.spawn(self.server.serve(self))
-        self.task.add_done_callback(lambda _: self.end(b""))  # it may be cancelled before it starts
+        task = self.start_task()
+        task.add_done_callback(lambda _: self.end(b""))  # it may be cancelled before it starts

@@ -9,6 +9,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
 from types import SimpleNamespace
 
 import pytest
@@ -25,6 +26,18 @@ from tests.support.waiting import SECONDS_MAX, until
 pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("gossip_isolated")]
 
 variable = contextvars.ContextVar("variable", default="")
+
+
+class Interrupt(BaseException):
+    """Like KeyboardInterrupt, but the loop goes on."""
+
+
+@dataclass
+class Exits:
+    text: str
+
+    def __getattribute__(self, name):
+        return sys.exit() if name == "text" else super().__getattribute__(name)
 
 
 def wait_until(condition):
@@ -169,6 +182,25 @@ def test_a_call_did_not_run_if_no_thread_can_start(pair, monkeypatch):
     monkeypatch.setattr(Threads, "start", start)
     with pytest.raises(gossip.UnavailableError, match="owner cannot start a thread"):
         pair[1].echo.at("owner", b"")
+
+
+def test_a_call_frees_its_key_if_the_start_of_its_thread_is_interrupted(pair, monkeypatch):
+    def start(*_):
+        raise Interrupt
+
+    monkeypatch.setattr(Threads, "start", start)
+    pair[0].calls.app.loop.set_exception_handler(lambda *_: None)
+    with pytest.raises(gossip.RequestError, match="owner could not handle"):
+        pair[0].count.at_owner("key")
+
+
+def test_a_result_that_exits_while_it_is_encoded_is_a_remote_error(pair):
+    @pair[0].function
+    def exits() -> Exits:
+        return Exits("")
+
+    with pytest.raises(gossip.RemoteError, match="SystemExit"):
+        exits.at("owner")
 
 
 def test_a_burst_keeps_its_order(pair):

@@ -242,25 +242,26 @@ cdef class Run:
 
     def _start_in_thread(self):
         try:
-            begun = self.begin_now()
+            if self.begin_now():
+                self.start()
+                done = partial(self.context.run, self._finish)
+                try:
+                    return self.server.threads.start(self.bound(), done)
+                except Exception:
+                    pass  # the task tries again, and says what is wrong
+            else:
+                self.served.unstarted = self
         except BaseException:
             self.end(b"")
             raise
-        if not begun:
-            self.served.unstarted = self
-            return self.continue_in_task()
-        self.start()
-        try:
-            self.server.threads.start(self.bound(), partial(self.context.run, self._finish))
-        except Exception:  # the task tries again, and says what is wrong
-            self.continue_in_task()
+        self.continue_in_task()
 
     def _finish(self, value, error):
         response = b""
         if error is None and not isinstance(value, CoroutineType):
             try:
                 response = self.served.encode(value, RETURNED)
-            except ArgumentError as problem:
+            except BaseException as problem:
                 error = problem
         if response or self.server.app.closed:
             return self.end(response)

@@ -3,12 +3,13 @@ these tests use real threads and sockets."""
 
 import asyncio
 import contextvars
+import gc
 import signal
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from types import SimpleNamespace
 
@@ -21,6 +22,7 @@ from gossip._app.execution.threads import Threads
 from gossip._app.functions.executor import Executor
 from gossip._app.functions.feature import Calls
 from gossip._app.ownership.view import Servers
+from gossip._native.calls import Outgoing
 from tests.support.waiting import SECONDS_MAX, until
 
 pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("gossip_isolated")]
@@ -251,6 +253,34 @@ def test_calls_run_under_an_eager_task_factory_of_the_program(pair):
 def test_a_blocking_call_ends_at_its_timeout(pair):
     with pytest.raises((gossip.TimeoutExpired, gossip.UnavailableError)):  # on a slow machine
         pair[1].hang.at("owner")
+
+
+@pytest.mark.parametrize("blocks", [False, True])
+def test_a_call_that_times_out_leaves_no_reference_cycle(pair, blocks):
+    def outgoing():
+        return {id(each) for each in gc.get_objects(0) if type(each) is Outgoing}
+
+    async def call():
+        await caller.hang.aio.at("owner")
+
+    caller = pair[1]
+    with ExitStack() as stack:
+        stack.callback(gc.enable)
+        gc.disable()
+        before = outgoing()
+        with suppress(gossip.TimeoutExpired, gossip.UnavailableError):
+            caller.hang.at("owner") if blocks else caller.calls.app.bridge.wait(call)
+        wait_until(lambda: outgoing() <= before)
+
+
+def test_a_call_that_cannot_be_sent_gives_back_its_place(pair):
+    async def call():
+        gossip.traceparent.set("x" * (21 << 20))
+        await pair[1].echo.aio.at("owner", b"")
+
+    with pytest.raises(gossip.ArgumentError, match="fit a frame"):
+        pair[1].calls.app.bridge.wait(call)
+    assert is_idle(pair[1])
 
 
 def test_a_blocking_call_ends_with_its_session(pair):

@@ -260,11 +260,11 @@ class Calls(Feature[FunctionSpec]):
     def _response(
         self, spec: FunctionSpec, peer: Peer, callee: Callee, outcome: Any, sent: float
     ) -> bytes:
+        if isinstance(outcome, GossipError):
+            raise responses.unknown_outcome(spec, peer, outcome)
         try:
-            if isinstance(outcome, Exception):
-                raise outcome
             response = self._call.decode_result(peer, outcome)
-        except (RequestError, TimeoutExpired) as error:
+        except RequestError as error:
             raise responses.unknown_outcome(spec, peer, error) from None
         if response.startswith(NOT_NOW):
             callee.correct(responses.clock_of(response), sent)

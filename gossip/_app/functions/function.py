@@ -11,7 +11,7 @@ from gossip._app.functions.spec import FunctionSpec
 from gossip._app.registry import Registry
 from gossip._util.docstrings import documented_by
 from gossip._util.validation import checked_name
-from gossip.errors import GossipError
+from gossip.errors import GossipError, RequestError, TimeoutExpired
 from gossip.members import Member
 
 P = ParamSpec("P")
@@ -68,16 +68,15 @@ class Function(Generic[P, R]):
     async def _await(self, member: str | None, args: Any, kwargs: Any) -> Any:
         calls, spec = self._features.running(Calls), self._spec
         call = (calls.stubs.get(spec.name) or calls.stub(spec)).prepare(member, args, kwargs)
-        if asyncio._get_running_loop() is calls.app.loop and (reply := call.send_now()) is not None:
+        if asyncio._get_running_loop() is calls.app.loop:
             try:
-                outcome: bytes | Exception = await reply
-            except GossipError as error:
-                outcome = error
+                if (reply := call.send_now()) is not None and call.receive(await reply):
+                    return call.result
+            except (RequestError, TimeoutExpired) as error:
+                call.receive(error.with_traceback(None))  # which would make a reference cycle
             except BaseException:
                 call.abandon()
                 raise
-            if call.receive(outcome):
-                return call.result
         return await calls.app.bridge.run(partial(calls.call, call))
 
     def _wait(self, member: str | None, args: Any, kwargs: Any) -> Any:

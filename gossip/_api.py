@@ -72,6 +72,7 @@ from gossip.events import PartitionHealed as PartitionHealed
 from gossip.events import PingCompleted as PingCompleted
 from gossip.events import PoolJoined as PoolJoined
 from gossip.events import QueryReceived as QueryReceived
+from gossip.events import StabilityChanged as StabilityChanged
 from gossip.events import StateReceived as StateReceived
 from gossip.events import SuspicionConfirmed as SuspicionConfirmed
 from gossip.events import UserEvent as UserEvent

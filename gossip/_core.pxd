@@ -108,6 +108,8 @@ cdef enum EventViewKind:      # member events; the other kinds are named only in
     VIEW_OTHER
     VIEW_SILENT
     VIEW_ANSWERS
+    VIEW_UNSTABLE
+    VIEW_STABLE
     VIEW_KINDS
 
 cdef enum SerfEventViewKind:      # Serf's events; the first four are memberlist's kinds plus 1

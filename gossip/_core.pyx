@@ -97,6 +97,7 @@ include "core/swim/crashes/refusals.pxi"    # handles refused datagrams and conn
 include "core/swim/crashes/watch.pxi"       # chooses the members to watch for crashes
 include "core/swim/repair.pxi"              # repairs a member table that gossip has missed
 include "core/swim/silence/backoff.pxi"     # silence history and timeout backoff
+include "core/swim/silence/damping.pxi"     # flap damping: marks a member as unstable
 include "core/swim/silence/heartbeats.pxi"  # heartbeats between ring neighbors
 include "core/swim/silence/announce.pxi"    # announces silence and recovery to the pool
 include "core/swim/silence/verdicts.pxi"    # marks and unmarks a member as silent

@@ -31,14 +31,15 @@ from gossip.events import (
     NameConflict,
     PartitionHealed,
     PingCompleted,
+    StabilityChanged,
     StateReceived,
     SuspicionConfirmed,
 )
 from gossip.members import Address, Member, Status, decode_name
 
-MemberRow: TypeAlias = tuple[bytes, bytes, int, bytes, bytes, int, int, int, bool]
+MemberRow: TypeAlias = tuple[bytes, bytes, int, bytes, bytes, int, int, int, bool, bool]
 """A member as the core reports it: name, IP address (4 or 16 bytes), port, metadata, six version
-bytes, state, incarnation, time of the last change of state in ns, and whether it is silent.
+bytes, state, incarnation, time of the last change of state in ns, `silent` and `unstable`.
 
 The states are: 0 alive, 1 suspect, 2 dead, 3 left, 4 waiting for `accept_member`, 5 refused by
 `accept_member`, 6 a Serf member that is about to leave.
@@ -59,7 +60,7 @@ EVENT_KIND: Final = 0
 """The index of the string that identifies an event. Use `match` to read the other fields."""
 
 PublicEvent: TypeAlias = (
-    tuple[Literal["joined", "refuted", "answers", "left", "reaped"], MemberRow]
+    tuple[Literal["joined", "refuted", "answers", "stability", "left", "reaped"], MemberRow]
     # the member; its previous metadata, which is empty unless the node has Serf's layer and nothing
     # but the metadata changed
     | tuple[Literal["updated"], MemberRow, bytes]
@@ -183,6 +184,8 @@ def event_of(
             return MemberSilent(member_of(row), decode_name(by))
         case ("answers", row):
             return MemberAnswers(member_of(row))
+        case ("stability", row):
+            return StabilityChanged(member_of(row))
         case ("suspected", row, by):
             return MemberSuspected(member_of(row), decode_name(by))
         case ("confirmed", row, by):

@@ -80,6 +80,7 @@ class Tuning(TypedDict, total=False):
     heal_time: float
     crash_evidence: bool
     silence_timeout: float | None
+    flap_damping: bool
     aead: AeadChoice
     driver: DriverChoice
     loop_lag_bound: float
@@ -149,7 +150,7 @@ DEFAULT_BIND = Default(f"127.0.0.1:{DEFAULT_PORT}")
     {
         2: "handle_signals early_gossip crash_evidence trace_file trace_payloads",
         3: "silence_timeout",
-        6: "thread_cpus",
+        6: "flap_damping thread_cpus",
     }
 )
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False, repr=False)
@@ -424,6 +425,13 @@ class Config(Value):
         "until it answers again. The detection costs each node 3.4 packets a second. The default "
         "is two fifths of `probe_timeout`, but at least 0.08 s. 0 turns the detection off",
     ] = None
+    flap_damping: Annotated[
+        bool,
+        Switch(),
+        "mark a member as `unstable` if it loses packets, is suspected, falls silent or fails much "
+        "more often than the others. It then gets no work until it has been well for a while. "
+        "`silence_timeout=0` also turns this off",
+    ] = True
 
     aead: Annotated[
         AeadChoice,

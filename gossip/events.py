@@ -110,6 +110,16 @@ class MemberAnswers(EventBase):
 
 
 @dataclass(frozen=True, slots=True, eq=False, repr=False)
+class StabilityChanged(EventBase):
+    """A member has become `unstable`, or is no longer; `member.unstable` says which.
+
+    A subscription receives this event only if it names this type.
+    """
+
+    member: Member
+
+
+@dataclass(frozen=True, slots=True, eq=False, repr=False)
 class MemberSuspected(EventBase):
     """A member did not answer. It is marked as failed unless it proves in time that it is alive.
 
@@ -435,6 +445,7 @@ Event: TypeAlias = (
     | MemberUpdated
     | MemberSilent
     | MemberAnswers
+    | StabilityChanged
     | MemberSuspected
     | SuspicionConfirmed
     | MemberRefuted

@@ -101,7 +101,7 @@ class EncodedTags(bytes):
         return super().decode(encoding, errors)
 
 
-@added_fields({3: "silent"})
+@added_fields({3: "silent", 6: "unstable"})
 @dataclass(frozen=True, slots=True)
 class Member(Jsonable):
     """A snapshot of one member of the pool, as this node saw it.
@@ -118,6 +118,8 @@ class Member(Jsonable):
         tags: the tags of a `Node`; empty for a `Memberlist`. Each access returns a new dictionary.
         silent: whether it has stopped answering pings, and so should get no work. This does not
             change its status; see `MemberSilent`.
+        unstable: whether it is in trouble again and again, and so should get no work; see
+            `StabilityChanged`.
     """
 
     name: str
@@ -129,9 +131,10 @@ class Member(Jsonable):
     since: float = 0.0
     tags: Mapping[str, str] = field(default_factory=dict, hash=False)
     silent: bool = False
+    unstable: bool = False
 
     _omitted_fields: ClassVar[frozenset[str]] = frozenset({"since"})
-    _only_if_true: ClassVar[frozenset[str]] = frozenset({"silent"})
+    _only_if_true: ClassVar[frozenset[str]] = frozenset({"silent", "unstable"})
     __pydantic_serializer__ = SerializerDescriptor()  # not annotated, or it would become a field
 
     @classmethod
@@ -149,7 +152,7 @@ class Member(Jsonable):
 
         Bytes become a string if they are printable UTF-8, otherwise `{"$hex": "ff80"}`. The address
         becomes "host:port". `since` is omitted, as are `meta` if it only encodes the tags, and
-        `silent` if it is false.
+        `silent` and `unstable` if they are false.
         """
         fields = Jsonable.as_dict(self)
         if self._meta_is_tags:
@@ -162,6 +165,8 @@ class Member(Jsonable):
         text = f"name={self.name!r}, address='{self.address}', status='{self.status}'"
         if self.silent:
             text += ", silent=True"
+        if self.unstable:
+            text += ", unstable=True"
         if self.tags:
             text += f", tags={dict(self.tags)!r}"
         elif self.meta and not self._meta_is_tags:

@@ -130,8 +130,9 @@ class Ring(Generic[N]):
 
         Args:
             key: the key.
-            answering: if the owner is silent, return the first replica that is not, if there is
-                one. Useful for caches. The key does not move: `fence` and `changes` ignore silence.
+            answering: if the owner is silent or unstable, return the first replica that is neither,
+                or else the first that is not silent. Useful for caches. The key does not move:
+                `fence` and `changes` ignore both.
 
         Raises:
             UnknownMemberError: the ring is empty.
@@ -141,9 +142,10 @@ class Ring(Generic[N]):
             owner = self._owner(data)
         else:
             owner = self._owners.peek(data) or self._owners.get(data, self._owner, data)
-        if answering and owner.silent:
+        if answering and (owner.silent or owner.unstable):
             ranked = self.replicas(data, len(self.members()))
-            return next((member for member in ranked if not member.silent), owner)
+            usable = [member for member in ranked if not member.silent] or [owner]
+            return next((member for member in usable if not member.unstable), usable[0])
         return owner
 
     def replicas(self, key: str | bytes, n: int) -> list[Member]:

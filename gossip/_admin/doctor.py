@@ -194,7 +194,7 @@ def problem_findings(checkup: Checkup, *, is_agent: bool = True) -> Iterator[Fin
             yield Finding("store", f"{problem.text}; free some space, and the workers will go on")
         elif problem.code in ("topics", "task", "wan", "kubernetes", *APP_FAILURES):
             yield Finding(problem.code, problem.text)
-        elif problem.code in ("wan-calls", "dc-name", "rpc-key", *APP_WARNINGS):
+        elif problem.code in ("wan-calls", "dc-name", "rpc-key", "unstable", *APP_WARNINGS):
             yield Finding(problem.code, problem.text, level="WARN")
         elif problem.code == "seeds":
             yield Finding("seeds", f"{problem.text}; test a seed with gossip doctor --seed HOST")

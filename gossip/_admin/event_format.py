@@ -113,6 +113,8 @@ def _describe(event: Mapping[str, Any]) -> tuple[str, str]:
             return "silent", f"{name}, says {event['by']}"
         case "member_answers":
             return "answers", name
+        case "stability_changed":
+            return "unstable" if "unstable" in event["member"] else "stable", name
         case "member_suspected":
             return "suspected", f"{name}, by {event['by']}"
         case "suspicion_confirmed":

@@ -120,6 +120,8 @@ def member_to_json(row: PoolMember) -> dict[str, Any]:
     }
     if member.silent:
         fields["silent"] = True
+    if member.unstable:
+        fields["unstable"] = True
     if row.age is not None:
         since = round(time.time() - row.age, 3)
         fields |= {"since": since, "rtt": row.rtt, "incarnation": member.incarnation}

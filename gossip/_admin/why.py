@@ -159,6 +159,11 @@ def explain(name: str, why: Why, now: float, lost: str = "") -> str:
         )
     if "hangs" in details:
         return f"Its process hangs: {details['hangs']}. Look at its machine, or restart it."
+    if status in ("alive", "suspect") and why.member is not None and why.member.member.unstable:
+        return (
+            "It is unstable: it misses pings again and again, so lookups avoid it until it has "
+            "been well for a while. Look at its network and its load."
+        )
     refuted = sum(fact.kind == "refuted" and now - fact.at < HOUR for fact in why.facts)
     if refuted >= 3 and (status != "failed" or why.called == "connected"):
         return "It answers, but late: look at its load and its health."

@@ -47,6 +47,10 @@ class Coalescer:
             return
         self._publish_all(self._members.add(MemberEvent(kind, name, event), self._clock.seconds()))
 
+    def flush_members(self) -> None:
+        if self._members is not None:
+            self._publish_all(self._members.flush(float("inf")))
+
     def user(self, event: UserEvent) -> None:
         if self._users is None:
             self._publish(event)

@@ -255,6 +255,9 @@ class Layer(ABC, Generic[Q]):
             case ("answers", row):
                 self._silent.discard(decode_name(row[ROW_NAME]))
                 return core_event
+            case ("stability", _):
+                self.coalescer.flush_members()  # published later, they would undo this change
+                return core_event
             case ("user_event", ltime, name, payload, coalesce):
                 self.record_time("event-clock", ltime)
                 event = UserEvent(decode_name(name), payload or b"", ltime, coalesce)

@@ -30,8 +30,8 @@ def _target_health(catalog: Catalog, node: str, service: str) -> tuple[Health, s
     """Returns the status and output of the service or node that an alias check mirrors.
 
     Ignores the target's own alias checks, because two aliases that refer to each other would update
-    forever. Also ignores that the target's node is silent (briefly not answering), because that may
-    be over before this check's new status has reached other members.
+    forever. Also ignores that the target's node is silent or unstable: lookups use such a node if
+    no other passes, but never use an instance whose own check is critical.
     """
     host = catalog.host(node)
     if host is None:
@@ -40,7 +40,7 @@ def _target_health(catalog: Catalog, node: str, service: str) -> tuple[Health, s
         return Health.CRITICAL, f"there is no service {service} on {node}"
     checks = [
         check
-        for check in catalog.checks_on(replace(host, silent=False))
+        for check in catalog.checks_on(replace(host, silent=False, unstable=False))
         if check.service_id in ("", service) and check.type != Alias.type
     ]
     status = worst(checks)

@@ -43,7 +43,7 @@ class DeferredFailures:
             return
         if not isinstance(event, MEMBER_EVENTS):  # a snapshot of all members
             self.cancel_all()
-        else:
+        elif not isinstance(event, gossip.StabilityChanged):  # it can follow a failure
             self._cancel(event.member.name)
             if isinstance(event, gossip.MemberFailed):
                 seconds = self._delay(catalog, event)

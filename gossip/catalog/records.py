@@ -118,9 +118,10 @@ class Check(Jsonable):
 _ALIVE = Check("serfHealth", "Serf Health Status", Health.PASSING, "Agent alive and reachable")
 _FAILED = replace(_ALIVE, status=Health.CRITICAL, output="Agent not live or unreachable")
 _SILENT = replace(_FAILED, output="Agent does not answer")
+_UNSTABLE = replace(_FAILED, output="Agent is unstable")
 
 
-@added_fields({3: "silent"})
+@added_fields({3: "silent", 6: "unstable"})
 @dataclass(frozen=True, slots=True)
 class Host(Jsonable):
     """A node in the catalog.
@@ -132,6 +133,7 @@ class Host(Jsonable):
         meta: its tags.
         failed: whether it is marked as failed.
         silent: whether it currently responds to no member.
+        unstable: whether it is in trouble again and again.
     """
 
     name: str
@@ -140,18 +142,21 @@ class Host(Jsonable):
     meta: Mapping[str, str] = field(default_factory=dict, hash=False)
     failed: bool = False
     silent: bool = False
+    unstable: bool = False
 
-    _only_if_true: ClassVar[frozenset[str]] = frozenset({"silent"})
+    _only_if_true: ClassVar[frozenset[str]] = frozenset({"silent", "unstable"})
 
     @classmethod
     def of(cls, member: Member) -> Host:
         failed = member.status is Status.FAILED
-        return cls(member.name, *member.address, dict(member.tags), failed, member.silent)
+        tags = dict(member.tags)
+        return cls(member.name, *member.address, tags, failed, member.silent, member.unstable)
 
     @property
     def own_checks(self) -> tuple[Check, ...]:
         """The built-in `serfHealth` check of a member; empty for an external node."""
-        check = _FAILED if self.failed else _SILENT if self.silent else _ALIVE
+        answering = _UNSTABLE if self.unstable else _ALIVE
+        check = _FAILED if self.failed else _SILENT if self.silent else answering
         return (check,) if self.port else ()
 
 
@@ -211,19 +216,22 @@ class Instance(Jsonable):
 
 
 def ignore_silence_if_needed(instances: list[Instance], *usable: Health) -> list[Instance]:
-    """If no instance has one of the `usable` statuses, returns the instances with their silent
-    nodes treated as alive. Otherwise returns them unchanged.
+    """If no instance has one of the `usable` statuses, returns the instances with their unstable
+    nodes treated as alive, and if that is not enough, their silent nodes too.
 
-    A silent node may only be stalled, so its instance is better than none.
+    Such a node may still answer, so its instance is better than none.
     """
-    if not any(each.host.silent for each in instances) or any(
-        each.status in usable for each in instances
-    ):
+    if not any(each.host.silent or each.host.unstable for each in instances):
         return instances
-    return [
-        replace(each, checks=(_ALIVE, *each.checks[1:])) if each.host.silent else each
-        for each in instances
-    ]
+    for ignored in (_UNSTABLE,), (_SILENT,):
+        if not any(each.status in usable for each in instances):
+            instances = [
+                replace(each, checks=(_ALIVE, *each.checks[1:]))
+                if each.host.own_checks == ignored
+                else each
+                for each in instances
+            ]
+    return instances
 
 
 def worst(checks: Sequence[Check]) -> Health:

@@ -40,6 +40,7 @@ from gossip.events import (
     MemberSilent,
     MembersSnapshot,
     MemberUpdated,
+    StabilityChanged,
 )
 from gossip.members import Member, Status
 from gossip.records import Change, Record, RecordChanged, RecordDeleted, RecordsSnapshot
@@ -59,7 +60,7 @@ T = TypeVar("T")
 
 MEMBER_EVENTS = (
     *(MemberJoined, MemberUpdated, MemberFailed, MemberLeft, MemberReaped),
-    *(MemberSilent, MemberAnswers),
+    *(MemberSilent, MemberAnswers, StabilityChanged),
 )
 
 
@@ -120,8 +121,8 @@ class Catalog:
         return {name: index for (each, name), index in self._indexes.items() if each == kind}
 
     def find(self, name: str, *, tag: str | None = None, passing: bool = False) -> list[Instance]:
-        """The instances of a service, sorted by node and id. Those on silent nodes are critical,
-        unless no other one is passing."""
+        """The instances of a service, sorted by node and id. Those on silent or unstable nodes are
+        critical, unless no other one is passing."""
         known = self.instances(of_service(name))
         return _filter_by_health(
             [each for each in known if tag is None or tag in each.tags], passing
@@ -273,6 +274,9 @@ class Catalog:
                 host = self._hosts.get(member.name)
                 if host is not None and host.port and not host.failed:
                     self._put_host(replace(host, silent=isinstance(event, MemberSilent)))
+            case StabilityChanged(member):
+                if (host := self._hosts.get(member.name)) is not None and host.port:
+                    self._put_host(replace(host, unstable=member.unstable))
 
     def _apply_record(
         self,

@@ -91,6 +91,7 @@ def _gauges(stats: gossip.Stats) -> Iterator[Metric]:
             "Members that currently answer no other member.",
             core["members_silent"],
         ),
+        ("members_unstable", "Members that are unstable.", core.get("members_unstable", 0)),
         ("health_score", "0 is healthy; higher when this node is slow.", stats.health_score),
         ("receive_buffer_bytes", "Receive buffer of the UDP socket.", stats.receive_buffer),
         ("loop_lag_seconds", "The longest delay of the event loop.", stats.loop_lag_seconds),

@@ -227,6 +227,7 @@ def _row(seen: PoolMember) -> Body:
         "Status": str(seen.member.status),
         "Incarnation": seen.member.incarnation,
         "Silent": seen.member.silent,
+        "Unstable": seen.member.unstable,
         "Age": seen.age,
         "Rtt": seen.rtt,
     }

@@ -223,3 +223,14 @@ def test_a_silent_member_keeps_its_keys_but_another_can_answer_for_it() -> None:
         assert ring.owner("key", answering=True).name == answering
     tell(ring._node, events.MemberAnswers(member(line[2])))
     assert ring.owner("key", answering=True).name == line[2]
+
+
+def test_an_unstable_member_answers_for_a_key_only_if_all_others_are_silent() -> None:
+    ring = ring_of("a", "b", "c")
+    first, second, third = (one.name for one in ring.replicas("key", 3))
+    for name in first, third:
+        tell(ring._node, events.StabilityChanged(member(name, unstable=True)))
+    assert (ring.owner("key").name, ring.owner("key", answering=True).name) == (first, second)
+    for name in first, second:
+        tell(ring._node, events.MemberSilent(member(name, silent=True), "a"))
+    assert ring.owner("key", answering=True).name == third

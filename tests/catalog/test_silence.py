@@ -35,6 +35,21 @@ def test_a_silent_node_is_left_out_unless_no_other_instance_passes() -> None:
     assert nodes(found, "web", passing=True) == []
 
 
+def test_an_unstable_node_comes_before_a_silent_one_and_a_failed_one_never() -> None:
+    found = catalog("a", "b", "c")
+    for name in "abc":
+        found.learn(SERVICE, service(name, "web"))
+    found.learn_members(gossip.StabilityChanged(member("a", unstable=True)))
+    assert nodes(found, "web", passing=True) == ["b", "c"]
+    assert found.find("web")[0].checks[0].output == "Agent is unstable"
+    assert _target_health(found, "a", "")[0] is Health.PASSING
+    found.learn_members(silent("b"))
+    found.learn_members(silent("c"))
+    assert nodes(found, "web", passing=True) == ["a"]
+    found.put_member(member("a", unstable=True, status=gossip.Status.FAILED))
+    assert nodes(found, "web", passing=True) == ["b", "c"]
+
+
 def test_silence_brings_no_node_back_and_fails_no_alias() -> None:
     found = catalog("a")
     found.learn_members(silent("gone"))
@@ -60,6 +75,10 @@ async def test_waiting_clients_and_http_follow_and_a_crashed_agent_keeps_its_gra
             found = await ask(server.address, f"health/service/web?{query}")
             assert [each["Node"]["Node"] for each in found.json] == [expected]
         tell(gossip.MemberAnswers(it))
+        await until(b, "web", ["a", "b"], passing=True)
+        tell(gossip.StabilityChanged(replace(it, unstable=True)))
+        await until(b, "web", ["b"], passing=True)
+        tell(gossip.StabilityChanged(it))
         await until(b, "web", ["a", "b"], passing=True)
         tell(gossip.MemberSilent(replace(it, silent=True), "b"))
         await until(b, "web", ["b"], passing=True)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+from dataclasses import replace
 from typing import get_args
 
 import msgpack
@@ -31,6 +32,8 @@ LINES: list[tuple[gossip.Event, str]] = [
     (gossip.SuspicionConfirmed(WEB, "n3"), "confirmed  web-1's suspicion, by n3"),
     (gossip.MemberSilent(WEB, "web-2"), "silent     web-1, says web-2"),
     (gossip.MemberAnswers(WEB), "answers    web-1"),
+    (gossip.StabilityChanged(WEB), "stable     web-1"),
+    (gossip.StabilityChanged(replace(WEB, unstable=True)), "unstable   web-1"),
     (gossip.MemberRefuted(WEB), "refuted    web-1 is alive (incarnation 3)"),
     (
         gossip.MemberFailed(WEB, "web-2", 2, 4.25),
@@ -140,7 +143,10 @@ def test_a_bare_memberlist_shows_the_tags_of_serf_members(meta: bytes, told: str
     assert event_to_line(gossip.MemberJoined(member)) == f"joined     x at 10.0.0.7:7946{told}"
 
 
-@pytest.mark.parametrize("event", [event for event, _ in LINES])
+# An agent does not subscribe to `StabilityChanged`, so its log reports that.
+@pytest.mark.parametrize(
+    "event", [event for event, _ in LINES if not isinstance(event, gossip.StabilityChanged)]
+)
 def test_what_an_event_says_is_not_logged_as_well(
     event: gossip.Event, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -202,6 +202,7 @@ async def test_a_bare_memberlist_has_the_same_series() -> None:
     assert {re.split(r"[{]", name)[0] for name in names[0]} == {
         "gossip_members",
         "gossip_members_silent",
+        "gossip_members_unstable",
         "gossip_silences_total",
         "gossip_health_score",
         "gossip_member_events_total",

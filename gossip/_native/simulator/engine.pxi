@@ -6,7 +6,7 @@
 
 PORT = 7946
 TOLD_NAMES = ("joined", "updated", "suspected", "confirmed", "refuted", "failed", "left",
-              "conflict", "other", "silent", "answers")
+              "conflict", "other", "silent", "answers", "unstable", "stable")
 STATE_NAMES = ("alive", "suspect", "dead", "left")
 EPOCH_NS = 1_000_000_000_000        # the start time, large enough that earlier times stay above 0
 

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 
 from gossip._io import limits
+from gossip._runtime.diagnostics.problems import UNSTABLE
 from gossip._runtime.diagnostics.rate_limit import TokenBucket
 from gossip._util.text import printable
 from gossip.events import (
@@ -25,6 +26,7 @@ from gossip.events import (
     MemberUpdated,
     NameConflict,
     PartitionHealed,
+    StabilityChanged,
 )
 from gossip.members import Address, Member
 
@@ -66,6 +68,10 @@ class EventLog:
                 )
             case MemberAnswers(member):
                 self.write(logging.INFO, "answers", now, "%s answers again", member.name)
+            case StabilityChanged(member):
+                level = logging.WARNING if member.unstable else logging.INFO
+                text = UNSTABLE if member.unstable else "%s is no longer unstable"
+                self.write(level, "stability", now, text, member.name)
             case MemberSuspected(member, by):
                 text = "%s is suspected by %s"
                 self.write(logging.INFO, "suspected", now, text, member.name, by)

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable, Iterable
 
 from gossip._io import limits
+from gossip._util.text import printable
 from gossip.evidence import Problem
+
+UNSTABLE = "%s is unstable: it misses pings again and again; look at its network and its load"
 
 
 class Problems:
     """One node's problems. Each expires PROBLEM_SECONDS after it last occurred."""
 
-    def __init__(self) -> None:
+    def __init__(self, unstable: Callable[[], Iterable[str]] = tuple) -> None:
+        """unstable: returns the names of the members that are unstable now."""
+        self._unstable = unstable
         self._known: dict[tuple[str, str], Problem] = {}
 
     def note(self, code: str, where: str, text: str) -> None:
@@ -31,7 +37,9 @@ class Problems:
 
     def recent(self) -> tuple[Problem, ...]:
         """Returns the unexpired problems, oldest first. Thread-safe."""
-        found = (self._recent(*key) for key in self._known)
+        found = [self._recent(*key) for key in self._known]
+        for name in self._unstable():
+            found.append(Problem(time.time(), "unstable", name, UNSTABLE % printable(name)))
         return tuple(each for each in found if each is not None)
 
     def _recent(self, code: str, where: str) -> Problem | None:

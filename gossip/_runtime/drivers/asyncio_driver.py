@@ -110,7 +110,7 @@ class Driver:
         self.reporter = EventLog(name)
         self.history = History(self.core, name)
         self.interest = EventInterest(self, layer, enabled=self.skips_events)
-        self.problems = Problems()
+        self.problems = Problems(self._unstable_names)
         self.tasks = Tasks(self.loop, partial(self.problems.note, "task", ""))
         self._mismatch_log = MismatchLog(self.reporter, self.problems)
         self._blocked_udp = BlockedUdp(self, layer, self.problems)
@@ -605,6 +605,10 @@ class Driver:
                 )
             case _:
                 self.publish(event_of(unhandled, self.layer.member_of))
+
+    def _unstable_names(self) -> list[str]:
+        members = self.layer.members() if self.core.stats()["members_unstable"] else ()
+        return [each.name for each in members if each.unstable]
 
     def _report_udp(self, member: Member, error: int, *, tcp: bool) -> None:
         text = self.reporter.udp_fails(

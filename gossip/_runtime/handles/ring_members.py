@@ -33,6 +33,7 @@ from gossip.events import (
     MemberSilent,
     MemberSuspected,
     MemberUpdated,
+    StabilityChanged,
 )
 from gossip.members import Member, Status, encode_name
 
@@ -193,7 +194,9 @@ class MemberTracker:
             case MemberSuspected(member) | MemberRefuted(member) | InternalUpdate(member):
                 self.members[member.name] = member
                 self._count(member.name, changes_ring=False)
-            case MemberSilent(member) | MemberAnswers(member) if member.name in self.members:
+            case MemberSilent(member) | MemberAnswers(member) | StabilityChanged(member) if (
+                member.name in self.members
+            ):
                 self.members[member.name] = member
                 self._count(member.name, changes_ring=False)
             case MemberUpdated(member):

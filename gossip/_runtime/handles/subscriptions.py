@@ -38,6 +38,7 @@ from gossip.events import (
     PingCompleted,
     PoolJoined,
     QueryReceived,
+    StabilityChanged,
     StateReceived,
     SuspicionConfirmed,
     UserEvent,
@@ -48,6 +49,7 @@ E = TypeVar("E")
 _log = logging.getLogger("gossip")
 
 _Droppable = MessageReceived | StateReceived | PingCompleted | UserEvent | QueryReceived
+_ONLY_IF_NAMED = InternalUpdate, StabilityChanged
 
 
 class Subscription(Generic[E]):
@@ -133,7 +135,7 @@ class Subscription(Generic[E]):
         """Queues an event if its type is subscribed to. Never blocks."""
         if self._closed or not isinstance(event, self._types):
             return
-        if isinstance(event, InternalUpdate) and InternalUpdate not in self._types:
+        if isinstance(event, _ONLY_IF_NAMED) and type(event) not in self._types:
             return
         if isinstance(event, _Droppable):
             self._put_message(event)
@@ -261,6 +263,8 @@ def _key(event: Event) -> Hashable:
     name = member.name
     if isinstance(event, MemberSilent | MemberAnswers):
         return ("silence", name)
+    if isinstance(event, StabilityChanged):
+        return ("stability", name)
     if isinstance(event, SuspicionConfirmed):
         return ("confirmed", name, event.by)
     return ("update" if isinstance(event, MemberUpdated) else "life", name)

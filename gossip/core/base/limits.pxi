@@ -140,7 +140,7 @@ cdef enum:
     PATH_RETEST_PROBES = 8           # after that, one ping in this many is large, as a retest
     PATH_TOLD_SECONDS = 3600         # minimum time between two reports of a small path MTU
     UDP_FAILURES = 3                 # consecutive probes answered only over TCP before a report
-    UDP_FAILURES_TOLD = 128          # UDP acks that a member must send before it is reported again
+    UDP_FAILURES_TOLD = 124          # UDP acks that a member must send before it is reported again
     UDP_TOLD_SECONDS = 60            # minimum time between two such reports
     ASKED_AFTER_SLEEP = 3            # members asked for their state after a long sleep
     REFUSED_WAIT_MAX = 16            # members that refused a packet and wait to be probed

@@ -146,6 +146,8 @@ cdef uint8_t memberlist_view_kind(const event_t* event) noexcept nogil:
     reports a leave, or vice versa."""
     if event.kind == EVENT_SILENT or event.kind == EVENT_ANSWERS:
         return VIEW_SILENT if event.kind == EVENT_SILENT else VIEW_ANSWERS
+    if event.kind == EVENT_STABILITY:
+        return VIEW_UNSTABLE if event.unstable else VIEW_STABLE
     if event.status == STATUS_NONE or event.kind == EVENT_JOINED or event.kind == EVENT_UPDATED:
         return min(event.kind, <uint8_t>VIEW_OTHER)
     if event.state == STATE_DEAD:

@@ -35,6 +35,7 @@ cdef void read_numbers(int64_t* fields, tuple names, object values) except *:
 
 cdef void read_settings(settings_t* settings, object values) except *:
     read_numbers(<int64_t*>settings, _SETTINGS, {**_TUNABLES, **values})
+    settings.flap_damping &= settings.silence_timeout_ns != 0
     if settings.max_members > MEMBERS_MAX:
         raise ValueError(f"max_members: {settings.max_members}, at most {MEMBERS_MAX} fit")
     if not 256 <= settings.udp_buffer_size <= BROADCAST_BYTES_MAX:
@@ -171,7 +172,7 @@ cdef void free_swim(swim_t* s) noexcept:
         s.delegate.free(s)                   # after the sessions, which may refer to its state
     for i in range(<uint32_t>WATCHES):
         identity_release(s.identities, s.crashes.watches[i].member)
-    silence_free(&s.silence)
+    silence_free(&s.silence, s.identities)
     heal_clear(s)
     free(s.heal)
     while command_pop(s, &command):

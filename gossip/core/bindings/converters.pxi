@@ -4,7 +4,7 @@ cdef tuple _EVENT_NAMES = (
     "joined", "updated", "suspected", "confirmed", "refuted", "failed", "left", "conflict",
     "message", "state", "pinged", "asked", "done", "healed", "pushed",
     "isolated", "reached", "udp_fails", "narrow", "misfit", "answered",
-    "excused", "unreached", "elsewhere", "silent", "answers", "learned",
+    "excused", "unreached", "elsewhere", "silent", "answers", "stability", "learned",
     "reaped", "flapped",
 )
 assert len(_EVENT_NAMES) == EVENT_USER_EVENT
@@ -38,15 +38,15 @@ cdef bytes bytes_of(slice_t view):
 
 
 cdef tuple member_tuple(identity_t* identity, uint8_t state, uint32_t incarnation,
-                        int64_t since_ns, bint silent):
+                        int64_t since_ns, bint silent, bint unstable):
     return (bytes_of(identity_name(identity)), bytes_of(identity_addr(identity)), identity.port,
             bytes_of(identity_meta(identity)), (<const char*>identity.vsn)[:6], state,
-            incarnation, since_ns, silent)
+            incarnation, since_ns, silent, unstable)
 
 
 cdef tuple row_tuple(member_t* row):
     return member_tuple(row.identity, row.state, row.incarnation, row.state_change_ns,
-                        is_silent(row))
+                        is_silent(row), is_unstable(row))
 
 
 cdef tuple names_of(slice_t data):
@@ -102,7 +102,7 @@ cdef tuple event_tuple(event_t* event):
         data = (<const char*>event.data)[:event.size]
     if event.identity != NULL:
         member = member_tuple(event.identity, visible_state(event.status, event.state),
-                              event.incarnation, event.since_ns, event.silent)
+                              event.incarnation, event.since_ns, event.silent, event.unstable)
     if event.kind == EVENT_MESSAGE:
         return (name, data, addr_bytes(&message.source) if message.source.len else None,
                 message.source.port, message.reliable, member[0] if member is not None else None,

@@ -15,7 +15,7 @@ cdef tuple _GAUGE_NAMES = ("members", "health_score", "broadcasts_queued",
                              "user_broadcasts_queued", "streams_open", "suspicions_running",
                              "members_alive", "members_suspect", "members_failed", "members_left",
                              "broadcasts_dropped", "members_watched", "watched_by",
-                             "members_silent")
+                             "members_silent", "members_unstable")
 
 @cython.final
 @cython.no_gc_clear                  # `scratch` may own the lock, so the GC must not clear it
@@ -747,7 +747,7 @@ cdef class Swim:
         cdef swim_t* s = self._acquire()
         cdef uint64_t[STATS] stats
         cdef uint64_t[DROP_REASONS] drops
-        cdef uint64_t[14] present
+        cdef uint64_t[15] present
         cdef int i
         memcpy(stats, s.stats, sizeof(stats))
         memcpy(drops, s.drops, sizeof(drops))
@@ -756,7 +756,8 @@ cdef class Swim:
                       s.sessions_used, rows_in(s, STATE_SUSPECT),
                       rows_in(s, STATE_ALIVE), rows_in(s, STATE_SUSPECT), rows_in(s, STATE_DEAD),
                       rows_in(s, STATE_LEFT), broadcasts_dropped(s),
-                      watches_held(s, True), watches_held(s, False), s.silence.count]
+                      watches_held(s, True), watches_held(s, False), s.silence.count,
+                      s.silence.unstable]
         self._release()
         counts = {name: stats[i] for i, name in enumerate(STAT_NAMES)}
         for i in range(1, <int>DROP_REASONS):

@@ -21,6 +21,8 @@ cdef enum:
     MEMBER_GEN_OLD = 32         # `run` belongs to an earlier incarnation
     MEMBER_ACCUSED = 64         # reported as crashed, because it refused packets; evidence.pxi
     MEMBER_EXCUSED = 128        # it recently refuted such a report
+    MEMBER_UNSTABLE = 256       # it is in trouble again and again; silence/damping.pxi
+    MEMBER_UDP_FAILURE = 512    # the upper 7 bits count probes in a row without a direct UDP ack
 
 cdef struct member_t:
     entry_t entry               # in the map of names
@@ -29,9 +31,8 @@ cdef struct member_t:
     uint32_t incarnation
     uint32_t suspicion          # index in the suspicions, or NONE
     uint8_t state               # State
-    uint8_t flags
-    uint8_t udp_failures        # consecutive probes without a direct UDP ack; probe.pxi
     uint8_t sure                # `table_t.doubts` when it was last reported alive by a peer
+    uint16_t flags
     int64_t state_change_ns
     uint32_t order              # index in `order`, or NONE; for a free row, the next free one
     uint32_t told               # the round-robin turn in which it last got gossip
@@ -62,6 +63,7 @@ cdef struct table_t:
 ctypedef bint (*filter_fn)(void* ctx, const member_t* member, uint32_t row) noexcept nogil
 
 assert sizeof(member_t) <= 64, "a member row must fit one cache line"
+assert UDP_FAILURES + UDP_FAILURES_TOLD <= UINT16_MAX // MEMBER_UDP_FAILURE
 MEMBER_ROW_BYTES = sizeof(member_t)
 
 
@@ -289,7 +291,6 @@ cdef uint32_t table_add(
     member.can = 0
     member.state = state
     member.flags = 0
-    member.udp_failures = 0
     member.sure = self.doubts
     count_in_digest(self, member, 1)
     self.counts[state] += 1

@@ -219,6 +219,7 @@ cdef void serf_emit_member_event(swim_t* s, uint8_t kind,
     event.state = STATE_UNKNOWN
     event.status = member.status
     event.silent = is_silent(&seen)
+    event.unstable = is_unstable(&seen)
     event.incarnation = seen.incarnation
     event.since_ns = seen.state_change_ns
     event.identity = member.identity

@@ -31,6 +31,7 @@ cdef enum EventKind:
     EVENT_ELSEWHERE
     EVENT_SILENT
     EVENT_ANSWERS
+    EVENT_STABILITY             # a member has become unstable, or stable again
     EVENT_LEARNED               # the capabilities of a live member have changed, or became known
     EVENT_REAPED                # from here on: the Serf layer's
     EVENT_FLAPPED
@@ -163,6 +164,7 @@ cdef struct event_t:
     identity_t* identity     # a reference that the event owns, or NULL
     uint8_t* data            # owned: payload, accuser, metadata, error text or lost names
     uint32_t size
+    uint8_t unstable         # whether the member is unstable
     event_fields_t fields
 
 cdef struct event_block_t:

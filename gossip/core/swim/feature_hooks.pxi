@@ -8,6 +8,7 @@ cdef void on_up(swim_t* s, member_t* row) noexcept nogil:
     """A member that was not up is alive."""
     heal_regain(s, row)
     correct_new_member(s, row)
+    judge_return(s, row)
     # Monitor a new neighbor at once. While many join, the next probe interval is soon enough.
     if (add_neighbor(s, row) and source_at(s, NONE) == NULL
             and s.queues[QUEUE_MEMBERSHIP].count <= CALM_QUEUED):
@@ -20,6 +21,11 @@ cdef inline void on_alive(swim_t* s, member_t* row) noexcept nogil:
         silent_member_alive(s, row)
 
 
+cdef inline void on_suspected(swim_t* s, const member_t* row, slice_t accuser) noexcept nogil:
+    if not is_silent(row):
+        count_flap(s, row, accuser)
+
+
 cdef inline void on_refuted(swim_t* s) noexcept nogil:
     """A suspect has refuted the suspicion."""
     count_recovery(s)
@@ -27,18 +33,21 @@ cdef inline void on_refuted(swim_t* s) noexcept nogil:
 
 cdef void on_left(swim_t* s, member_t* row) noexcept nogil:
     heal_forget(s, identity_name(row.identity))
+    forget_flaps(s, silence_entry_find(s, row))
     s.neighbours.changed = True
     silence_forget(s, row)
 
 
 cdef void on_failed(swim_t* s, member_t* row, uint8_t cause) noexcept nogil:
     heal_lose(s, row, cause)
+    score_failure(s, row, cause)
     s.neighbours.changed = True
     silence_forget(s, row)
 
 
 cdef void on_replaced(swim_t* s, member_t* row) noexcept nogil:
     """A new process has taken the member's name."""
+    forget_flaps(s, silence_entry_find(s, row))
     s.neighbours.changed = True
     silence_forget(s, row)
 
@@ -93,6 +102,7 @@ cdef inline void on_round_trip(swim_t* s, int64_t round_trip_ns) noexcept nogil:
 
 cdef void on_unanswered(swim_t* s, const member_t* row) noexcept nogil:
     """The target of a probe has not answered in time."""
+    note_miss(s, row.number)
     inquire(s, row)
 
 
@@ -142,6 +152,7 @@ cdef void on_tick(swim_t* s) noexcept nogil:
         watch_tick(s)
     if s.settings.silence_timeout_ns:
         choose_sources(s)
+        damping_tick(s)
         silence_entries_expire(s)
         if s.silence.sweep.round or (s.probe.phase == PROBE_INDIRECT and lacks_nacks(s)):
             sweep_tick(s)

@@ -310,19 +310,21 @@ cdef void record_udp_result(swim_t* s, bint answered) noexcept nogil:
     cdef event_t event = event_of(EVENT_UDP_FAILS)
     if row == NULL:
         return
+    cdef uint32_t failures = row.flags // MEMBER_UDP_FAILURE
     if answered:
         s.udp_failures = 0
-        row.udp_failures = row.udp_failures - 1 if row.udp_failures > UDP_FAILURES else 0
-    elif row.udp_failures <= UDP_FAILURES:
-        row.udp_failures += row.udp_failures < UDP_FAILURES
+        failures = failures - 1 if failures > UDP_FAILURES else 0
+    elif failures <= UDP_FAILURES:
+        failures += failures < UDP_FAILURES
         s.udp_failures += 1
-        if (max(row.udp_failures, s.udp_failures) >= UDP_FAILURES
+        if (max(failures, s.udp_failures) >= UDP_FAILURES
                 and s.now_ns - s.udp_told_ns >= UDP_TOLD_SECONDS * SECOND_NS):
             s.udp_told_ns = s.now_ns
-            row.udp_failures = UDP_FAILURES + UDP_FAILURES_TOLD
+            failures = UDP_FAILURES + UDP_FAILURES_TOLD
             event.fields.udp_fails.error = <uint32_t>s.probe.refused
             event.fields.udp_fails.tcp_works = s.probe.tcp_acked
             emit_event_for_row(s, &event, row, slice_nil())
+    row.flags = row.flags % MEMBER_UDP_FAILURE + failures * MEMBER_UDP_FAILURE
 
 
 cdef void probe_succeeds(swim_t* s, bint late) noexcept nogil:

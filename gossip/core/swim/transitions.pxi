@@ -113,6 +113,7 @@ cdef void start_suspicion(swim_t* s, uint32_t index, const claim_t* claim) noexc
     table_set_state(&s.table, index, STATE_SUSPECT, s.now_ns)
     s.stats[STAT_SUSPICIONS] += 1
     queue_suspect(s, claim)
+    on_suspected(s, row, claim.from_)
     emit_member_event(s, EVENT_SUSPECTED, row, claim.from_)
 
 

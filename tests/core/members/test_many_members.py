@@ -24,6 +24,7 @@ ROWS = [
         1,
         0,
         False,
+        False,
     )
     for number in range(1000)
 ]
@@ -73,11 +74,12 @@ def test_the_collector_stays_off_where_the_program_has_turned_it_off(serf):
 )
 def test_a_row_becomes_the_member_that_the_constructor_makes(ip, host):
     meta = encode_tags({"a": "b", "gs": "1"})
-    row = (b"\xff", ip, 1, meta, bytes(range(6)), 6, 7, 10**9, True)
+    row = (b"\xff", ip, 1, meta, bytes(range(6)), 6, 7, 10**9, False, True)
     fields = "\udcff", gossip.Address(host, 1), meta, gossip.Status.LEAVING, 7, (*range(6),), 1.0
-    assert member_of(row) == gossip.Member(*fields, {}, True)
+    assert member_of(row) == gossip.Member(*fields, {}, False, True)
     tagged = member_of(row, tagged=True)
-    assert tagged == gossip.Member(*fields, {"a": "b"}, True) == pickle.loads(pickle.dumps(tagged))
+    assert tagged == gossip.Member(*fields, {"a": "b"}, False, True)
+    assert tagged == pickle.loads(pickle.dumps(tagged))
     assert (type(tagged.address), tagged.meta.decode()[:4]) == (gossip.Address, "\\xff")
 
 

@@ -17,6 +17,7 @@ cdef enum:
 # The pings of inquiries and sweeps, and those to silent members, have their own ranges of sequence
 # numbers, so that a late ack can be recognized.
 cdef enum:
+    SEQUENCE_RETRY = 0x800000          # a flag of an inquiry's later pings; see inquiry_ping
     SEQUENCE_INQUIRY = 0x53000000
     SEQUENCE_SILENT = 0x54000000
     SEQUENCE_SWEEP = 0x55000000
@@ -35,11 +36,12 @@ cdef void silence_init(silence_t* silence, uint32_t run) noexcept nogil:
     map_init(&silence.names)
 
 
-cdef void silence_free(silence_t* silence) noexcept nogil:
+cdef void silence_free(silence_t* silence, identities_t* identities) noexcept nogil:
     cdef silence_entry_t* case
     while silence.cases != NULL:
         case = silence.cases
         silence.cases = case.next
+        identity_release(identities, case.flaps.member)
         free(case)
     map_free(&silence.names)
 
@@ -116,7 +118,7 @@ cdef inline bint is_pool_overloaded(const swim_t* s) noexcept nogil:
 
 
 cdef void silence_entries_expire(swim_t* s) noexcept nogil:
-    """Drop the entries of members that are no longer silent and have no strikes left. Some time
+    """Drop the entries of members that are not silent and have no strikes or score left. Some time
     after a silence ends, its turn counter is reset to 0, the value that a newly joined node starts
     with."""
     cdef silence_entry_t** link = &s.silence.cases
@@ -127,7 +129,7 @@ cdef void silence_entries_expire(swim_t* s) noexcept nogil:
         if (not entry_is_silent(case)
                 and s.now_ns - case.turned_ns > TURN_PROBES * s.settings.probe_interval_ns):
             case.turn = 0
-        if case.turn or strikes_of(s, case):
+        if case.turn or case.flaps.score or strikes_of(s, case):
             link = &case.next
         else:
             link[0] = case.next

@@ -53,7 +53,12 @@ cdef void inquiry_schedule(swim_t* s, inquiry_t* inquiry, int64_t wait_ns) noexc
 
 
 cdef void inquiry_ping(swim_t* s, const inquiry_t* inquiry) noexcept nogil:
-    send_bare_ping(s, row_at(s, inquiry.row), inquiry.sequence,
+    """A stalled member answers the first ping first. So a first ack with SEQUENCE_RETRY shows that
+    pings were lost: three, or one if the member had trouble before."""
+    cdef const member_t* row = row_at(s, inquiry.row)
+    cdef bint retry = s.now_ns > inquiry.sent_ns and inquiry.step >= (
+        1 if score_of(s, row) > POINT // 2 else STEP_HELPERS)
+    send_bare_ping(s, row, inquiry.sequence | retry * SEQUENCE_RETRY,
                    heartbeats_wanted(s, inquiry.row, inquiry.sequence))
 
 
@@ -70,7 +75,7 @@ cdef void inquire(swim_t* s, const member_t* row) noexcept nogil:
         return
     memset(inquiry, 0, sizeof(inquiry_t))
     s.silence.sequence += 1
-    inquiry.sequence = SEQUENCE_INQUIRY | s.silence.sequence & 0xFFFFFF
+    inquiry.sequence = SEQUENCE_INQUIRY | s.silence.sequence % SEQUENCE_RETRY
     inquiry.row = row.number
     inquiry.sent_ns = s.now_ns
     inquiry.span_ns = awareness_scale(&s.awareness, 19 * timeout_ns // 20) << (
@@ -84,6 +89,8 @@ cdef void source_is_late(swim_t* s, uint32_t at) noexcept nogil:
     cdef source_t* source = &s.silence.sources[at]
     source.timer = timers_arm(&s.timers, TIMER_OVERDUE, at,
                               s.now_ns + (s.settings.probe_interval_ns << alarms_of(s)))
+    if source.promised_ns != INT64_MAX:
+        note_miss(s, source.row)
     inquire(s, row_at(s, source.row))
 
 
@@ -211,23 +218,26 @@ cdef void inquiry_acked(swim_t* s, inquiry_t* inquiry, const ack_t* ack) noexcep
         update_lag(s, &source.lag_ns, s.now_ns - inquiry.sent_ns)
     else:
         source_pause(s, source)
+    if ack.seq_no & SEQUENCE_RETRY and note_miss(s, inquiry.row):
+        found_lossy(s, row_at(s, inquiry.row))
     inquiry_end(s, inquiry)
 
 
 cdef bint silence_acked(swim_t* s, const ack_t* ack) noexcept nogil:
     """Returns whether the ack answers a ping of this feature."""
     cdef uint32_t kind = ack.seq_no & ~<uint32_t>0xFFFFFF
+    cdef uint32_t sequence = ack.seq_no & ~<uint32_t>SEQUENCE_RETRY
     cdef inquiry_t* inquiry
     cdef int at
     if kind == SEQUENCE_SILENT:
         silent_acked(s, ack.seq_no)
     if kind != SEQUENCE_INQUIRY:
         return kind == SEQUENCE_SILENT
-    inquiry = inquiry_find(s, ack.seq_no)
+    inquiry = inquiry_find(s, sequence)
     if inquiry != NULL:
         inquiry_acked(s, inquiry, ack)
     for at in range(WATCHED_MAX):
-        if s.silence.sources[at].sequence == ack.seq_no:
+        if s.silence.sources[at].sequence == sequence:
             handle_heartbeat(s, &s.silence.sources[at], ack.within)
             if ack.digest and s.silence.sources[at].row != NONE:
                 handle_digest(s, &s.silence.sources[at], ack.digest)

@@ -39,7 +39,14 @@ cdef struct inquiry_t:
     uint32_t[INQUIRY_ASKED_MAX] helpers
     uint64_t[SILENCE_CONFIRMATIONS] nacked_by
 
-# A member that is silent, or recently was.
+# The recent trouble of a member; see damping.pxi. All zero if it had none.
+cdef struct flaps_t:
+    identity_t* member         # a reference, because the score outlasts the row of a failed member
+    bint unstable
+    uint32_t run, accuser      # of the last point: the generation; the accuser's row plus 1, or 0
+    int64_t score, counted_ns
+
+# A member that is silent, or recently was silent or in other trouble.
 cdef struct silence_entry_t:
     entry_t entry              # by the hash of its name
     silence_entry_t* next
@@ -51,6 +58,7 @@ cdef struct silence_entry_t:
     int64_t pause_ns           # between two such pings
     uint8_t strikes            # how many of its silences ended with a response
     int64_t struck_ns
+    flaps_t flaps
 
 # The search for survivors; see sweep.pxi. All zero if none is running.
 cdef struct sweep_t:
@@ -77,6 +85,11 @@ cdef struct silence_t:
     uint32_t count             # of silent members
     int32_t ask_timer
     bint missed                # this node was silent itself, and may have missed updates
+    int64_t scores             # the sum of all scores of flap damping, at the last tick
+    uint32_t unstable          # the number of unstable members, failed ones included
+    int64_t settled_ns         # until then, a returned member may spread its stale suspicions
+    uint32_t missed_row        # the member whose heartbeat or ack this node missed last
+    int64_t noise              # a point for each change of `missed_row`; decays like a score
     # Updates queued for the next burst.
     uint8_t[PATH_BYTES] news
     uint16_t[SILENCE_NEWS_MAX] lengths

@@ -5,7 +5,7 @@
 # ping it when they get a packet from it, and occasionally in case they missed the update.
 #
 # Each start and each end increments the member's *turn* counter, and the update with the higher
-# turn wins.
+# turn wins. An update that skips the odd turn says that the member loses pings, but answers.
 
 cdef enum:
     SILENT_PING_PROBES = 10              # probe intervals between the pings of the other nodes
@@ -45,6 +45,8 @@ cdef void apply_turn(swim_t* s, member_t* row, silence_entry_t* case, uint32_t t
         case.asked_ns = s.now_ns - s.settings.silence_timeout_ns
         case.pause_ns = s.settings.probe_interval_ns * (
             SILENT_PING_PROBES + rng_below(&s.rng, SILENT_PING_PROBES // 2))
+        if row.state == STATE_ALIVE:
+            count_flap(s, row, slice_nil())
         emit_member_event(s, EVENT_SILENT, row, by)
         if s.delegate != NULL:
             s.delegate.silent(s)
@@ -54,15 +56,17 @@ cdef void apply_turn(swim_t* s, member_t* row, silence_entry_t* case, uint32_t t
         case.struck_ns = s.now_ns
         count_recovery(s)
         emit_member_event(s, EVENT_ANSWERS, row, slice_nil())
+    elif not before:
+        count_flap(s, row, by)
 
 
-cdef void announce_turn(swim_t* s, member_t* row, silence_entry_t* case) noexcept nogil:
+cdef void announce_turn(swim_t* s, member_t* row, silence_entry_t* case, int step=1) noexcept nogil:
     """Record and announce this node's own finding that the member is silent, or responds again."""
     cdef silence_msg_t news
     news.node = identity_name(row.identity)
     news.from_ = identity_name(s.identity)
     news.incarnation = row.incarnation
-    news.turn = case.turn + 1
+    news.turn = case.turn + step
     case.incarnation = row.incarnation
     apply_turn(s, row, case, news.turn, news.from_)
     spread_silence(s, row, &news)
@@ -78,6 +82,13 @@ cdef void found_silent(swim_t* s, member_t* row) noexcept nogil:
 cdef void found_answering(swim_t* s, member_t* row) noexcept nogil:
     if is_silent(row):
         announce_turn(s, row, silence_entry_find(s, row))
+
+
+cdef void found_lossy(swim_t* s, member_t* row) noexcept nogil:
+    """Announce that a member loses pings, unless the others would learn little from that."""
+    if (not is_silent(row) and score_of(s, row) < SCORE_CAP - POINT
+            and count_flap(s, row, identity_name(s.identity))):
+        announce_turn(s, row, silence_entry_find(s, row), 2)
 
 
 cdef void handle_silence_update(swim_t* s, const silence_msg_t* news) noexcept nogil:

@@ -1,0 +1,119 @@
+# damping.pxi: flap damping. A member that is in trouble much more often than the others is
+# *unstable* until it has been well for a while. Like silence, this verdict changes no state.
+#
+# A member gets a point when it is suspected, falls silent or loses pings. Points decay. All nodes
+# hear of the same trouble, so they reach nearly the same verdict.
+
+cdef enum:
+    POINT = 4096
+    SCORE_TRUSTED = 5 * POINT // 4     # an accuser with a higher score is ignored
+    SCORE_UNSTABLE = 5 * POINT // 2    # in a pool without other trouble
+    SCORE_CAP = 6 * POINT
+    DECAY = 87                         # a score loses 1/87 in each probe interval: half in 60
+    SETTLE_PROBES = 3
+
+
+cdef int64_t score_of(swim_t* s, const member_t* row) noexcept nogil:
+    cdef const silence_entry_t* case = silence_entry_find(s, row)
+    return 0 if case == NULL else case.flaps.score
+
+
+cdef bint count_flap(swim_t* s, const member_t* row, slice_t accuser) noexcept nogil:
+    """Returns whether the member got a point. `accuser` is empty if helpers have confirmed the
+    trouble. A lone accuser may be the cause, so it counts only if it is well, and not twice."""
+    cdef uint32_t by = find_row(s, accuser) if accuser.len else NONE
+    cdef silence_entry_t* case = silence_entry_of(s, row) if s.settings.flap_damping else NULL
+    if case == NULL or s.now_ns < case.flaps.counted_ns + s.settings.probe_interval_ns or (
+            by != NONE and (by + 1 == case.flaps.accuser or s.now_ns < s.silence.settled_ns
+                            or score_of(s, row_at(s, by)) > SCORE_TRUSTED)):
+        return False
+    if case.flaps.member == NULL:
+        case.flaps.member = row.identity
+        identity_retain(row.identity)
+    case.flaps.run, case.flaps.accuser, case.flaps.counted_ns = row.run, by + 1, s.now_ns
+    case.flaps.score = min(case.flaps.score + POINT, <int64_t>SCORE_CAP)
+    return True
+
+
+cdef bint note_miss(swim_t* s, uint32_t row) noexcept nogil:
+    """A heartbeat or ack of this member has not come. Returns whether those of the others mostly
+    come. If not, the cause may be this node or the whole network."""
+    s.silence.noise += POINT * (row != s.silence.missed_row)
+    s.silence.missed_row = row
+    return s.silence.noise <= 4 * POINT
+
+
+cdef void set_unstable(swim_t* s, flaps_t* flaps, bint unstable) noexcept nogil:
+    """Store the verdict, also in a row that is new since a failure, and report a change."""
+    cdef uint32_t index = find_row(s, identity_name(flaps.member))
+    cdef event_t event = event_of(EVENT_STABILITY)
+    if index != NONE and unstable != is_unstable(row_at(s, index)):
+        row_at(s, index).flags ^= MEMBER_UNSTABLE
+        table_changed(&s.table, row_at(s, index))
+    if unstable != flaps.unstable:
+        flaps.unstable = event.unstable = unstable
+        s.silence.unstable += 1 if unstable else -1
+        if index != NONE:
+            emit_event_for_row(s, &event, row_at(s, index), slice_nil())
+        else:
+            event.identity = flaps.member
+            event.state = STATE_DEAD
+            events_push(&s.events, &event, slice_nil())
+
+
+cdef void forget_flaps(swim_t* s, silence_entry_t* case) noexcept nogil:
+    if case != NULL and case.flaps.member != NULL:
+        set_unstable(s, &case.flaps, False)
+        identity_release(s.identities, case.flaps.member)
+        memset(&case.flaps, 0, sizeof(flaps_t))
+
+
+cdef void judge_flaps(swim_t* s, silence_entry_t* case) noexcept nogil:
+    """The limit rises with the others' mean and with the noise, so that trouble everywhere marks no
+    member. The mean omits three points: a faulty member's accusations weigh much in small pools."""
+    cdef flaps_t* flaps = &case.flaps
+    cdef uint32_t index = table_find(&s.table, identity_name(flaps.member), case.entry.hash)
+    cdef bint up = index != NONE and is_up(row_at(s, index))
+    cdef int64_t mean = max(s.silence.scores - flaps.score - 3 * POINT, 0) // s.table.order_count
+    cdef int64_t limit = SCORE_UNSTABLE + 3 * mean + s.silence.noise // 10
+    cdef bint fits = 3 * (s.silence.unstable + (not flaps.unstable)) <= members_up(s)
+    if flaps.score < POINT // 8 or (up and is_other_generation(flaps.run, row_at(s, index).run)):
+        forget_flaps(s, case)
+    elif flaps.unstable:
+        set_unstable(s, flaps, flaps.score >= POINT + 2 * mean and (fits or not up))
+    elif fits and flaps.score >= limit:
+        set_unstable(s, flaps, True)
+
+
+cdef void damping_tick(swim_t* s) noexcept nogil:
+    """Let the scores decay for one probe interval, then judge them."""
+    cdef silence_entry_t* case = s.silence.cases
+    s.silence.scores = 0
+    s.silence.noise -= s.silence.noise // DECAY
+    while case != NULL:
+        case.flaps.score -= case.flaps.score // DECAY
+        s.silence.scores += case.flaps.score
+        case = case.next
+    case = s.silence.cases
+    while case != NULL:
+        if case.flaps.score:
+            judge_flaps(s, case)
+        case = case.next
+
+
+cdef void score_failure(swim_t* s, const member_t* row, uint8_t cause) noexcept nogil:
+    """A failure with several witnesses doubles the score. The successor of a crash has none."""
+    cdef silence_entry_t* case = silence_entry_find(s, row)
+    if cause == CAUSE_CRASHED:
+        forget_flaps(s, case)
+    elif case != NULL and (is_silent(row) or (
+            row.suspicion != NONE and suspicion_at(&s.suspicions, row.suspicion).confirmations)):
+        case.flaps.score = min(2 * case.flaps.score, <int64_t>SCORE_CAP)
+
+
+cdef void judge_return(swim_t* s, const member_t* row) noexcept nogil:
+    """Judge a failed member before its return is published."""
+    cdef silence_entry_t* case = silence_entry_find(s, row)
+    if case != NULL and case.flaps.score:
+        s.silence.settled_ns = s.now_ns + SETTLE_PROBES * s.settings.probe_interval_ns
+        judge_flaps(s, case)

@@ -187,13 +187,6 @@ class Store:
                 return value
         return found
 
-    async def raise_to(self, space: str, key: bytes, value: bytes) -> bool:
-        """Writes the value unless the stored one is as great. Returns whether this call wrote."""
-        while ((row := await self.get(space, key)).value or b"") < value:
-            with suppress(Conflict):
-                return bool(await self.swap(space, key, row.version, value))
-        return False
-
     async def last_deletion(self) -> int:
         """A number that changes when `gossip store delete` has deleted rows; at first 0."""
         return (await self.get(OWN, DELETED)).version

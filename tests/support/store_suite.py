@@ -113,8 +113,6 @@ async def writers_that_collide_lose_no_increment(connect):
     assert len({store.id for store in stores}) == 1
     await asyncio.gather(*(increment(store, b"k") for store in stores for _ in range(6)))
     assert (await stores[0].get("s", b"k")).value == b"18"
-    assert sum(await asyncio.gather(*(s.raise_to("s", b"slot", b"7") for s in stores))) == 1
-    assert not await stores[0].raise_to("s", b"slot", b"6")
     firsts = [store.setdefault("s", b"first", b"%d" % n) for n, store in enumerate(stores)]
     assert len({*await asyncio.gather(*firsts)}) == 1
 

@@ -92,8 +92,15 @@ async def in_background(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
     try:
         yield
     finally:
-        task.cancel()
-        await asyncio.wait([task])
+        await cancel_and_wait(task)
+
+
+async def cancel_and_wait(*tasks: asyncio.Task[Any] | None) -> None:
+    """Cancels the tasks, and waits for their end. None stands for a task that was never started."""
+    if started := [task for task in tasks if task is not None]:
+        for task in started:
+            task.cancel()
+        await asyncio.wait(started)
 
 
 def _create_task(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:

@@ -14,7 +14,7 @@ from click.core import ParameterSource
 
 from gossip._io.addresses import is_local, is_unspecified, local_addresses
 from gossip._io.local_nodes import has_other_label, local_nodes
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._io.tcp_probe import probe_tcp
 from gossip._runtime.diagnostics.remote_probe import is_agent, pool_at
 from gossip._util.text import one_line, printable
@@ -77,9 +77,7 @@ class LocalPool:
                     if self._accept(asked.pop(task), task.result(), errors):
                         return True
         finally:
-            for task in asked:
-                task.cancel()
-            await asyncio.gather(*asked, return_exceptions=True)
+            await cancel_and_wait(*asked)
         if errors:
             raise RequestError(f"the node at {errors[0]}")
         return False

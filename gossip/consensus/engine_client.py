@@ -8,7 +8,7 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 
 FRAME_MAX = 4 << 20
 
@@ -113,7 +113,5 @@ class EngineClient:
 
     async def close(self) -> None:
         """Closes the socket, which makes the engine exit."""
-        if self._reading is not None:
-            self._reading.cancel()
-            await asyncio.wait({self._reading})
+        await cancel_and_wait(self._reading)
         self._end()

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from gossip import BindError, ClosedError
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.text import printable
 from gossip.consensus import shared_folder
 from gossip.consensus.engine_client import EngineClient, EngineDisconnected, EngineResponseError
@@ -212,9 +212,7 @@ class Engine:
 
     async def close(self, why: str = "the group is closed") -> None:
         """Stops the engine gracefully. `why` becomes the message of later ClosedErrors."""
-        if self._supervisor is not None:
-            self._supervisor.cancel()
-            await asyncio.wait({self._supervisor})
+        await cancel_and_wait(self._supervisor)
         await self._stop()
         self._closed = why
         self._ready.set()  # wakes requests that are waiting for an engine

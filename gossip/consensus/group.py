@@ -24,6 +24,7 @@ from gossip import (
     StateError,
     TimeoutExpired,
 )
+from gossip._io.tasks import cancel_and_wait
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._util.closing_mixin import Closing
 from gossip.consensus.engine_client import EngineResponseError
@@ -200,10 +201,7 @@ class Group(Closing):
         self._sessions.end("the group was closed")
         if self._status.leader:
             await self.presence.end()
-        for task in self._tasks:
-            task.cancel()
-        if self._tasks:
-            await asyncio.wait(self._tasks)
+        await cancel_and_wait(*self._tasks)
         await self._engine.close()
         with contextlib.suppress(GossipError, TimeoutError):
             async with asyncio.timeout(TAG_SECONDS):

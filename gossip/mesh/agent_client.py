@@ -13,14 +13,13 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._tls.client_context import client_context
 from gossip._util.text import decode_text, one_line
 from gossip.errors import ConfigError, GossipError
 from gossip.mesh.endpoints import GATEWAY
 from gossip.mesh.errors import AgentError
 from gossip.mesh.log_once import LogOnce
-from gossip.mesh.sockets import cancel_and_wait
 
 DEFAULT_URL = "http://127.0.0.1:8500"
 
@@ -172,7 +171,7 @@ class AgentClient:
 
     async def close(self) -> None:
         """Cancels all watches and background tasks."""
-        await cancel_and_wait(self._tasks)
+        await cancel_and_wait(*self._tasks)
 
     @contextmanager
     def _translate_errors(self) -> Iterator[None]:

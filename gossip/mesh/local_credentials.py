@@ -7,6 +7,7 @@ from contextlib import suppress
 from math import inf
 
 import gossip
+from gossip._io.tasks import cancel_and_wait
 from gossip._tls.ca import Leaf, to_pem
 from gossip._tls.ca_rotation import RotatingCA
 from gossip._tls.service_contexts import Identity
@@ -18,7 +19,6 @@ from gossip.mesh.agent_credentials import AgentCredentials
 from gossip.mesh.authorization import Rules
 from gossip.mesh.handshake import ServiceEndpoint
 from gossip.mesh.log_once import LogOnce
-from gossip.mesh.sockets import cancel_and_wait
 
 POLL_SECONDS = 0.5
 """The polling interval for the keyring, whose changes raise no event."""
@@ -106,7 +106,7 @@ class LocalCredentials:
         try:
             await asyncio.wait(waits, timeout=POLL_SECONDS, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            await cancel_and_wait(waits)
+            await cancel_and_wait(*waits)
             for each in waits:
                 with suppress(asyncio.CancelledError):
                     each.exception()  # the next iteration raises the same error

@@ -13,12 +13,12 @@ from contextlib import suppress
 from typing import Any
 
 from gossip._io.addresses import is_local, is_unspecified, source_towards
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip.members import Address
 from gossip.mesh.agent_client import AgentClient
 from gossip.mesh.errors import AgentError
 from gossip.mesh.log_once import LogOnce
-from gossip.mesh.sockets import Listeners, cancel_and_wait
+from gossip.mesh.sockets import Listeners
 
 REPORT_SECONDS = 2.0
 UNHEALTHY_REPORT_SECONDS = 0.25
@@ -76,7 +76,7 @@ class Registration:
 
     async def stop(self) -> None:
         """Deregisters."""
-        await cancel_and_wait(self._tasks)
+        await cancel_and_wait(*self._tasks)
         with suppress(AgentError):
             await self._agent.put(f"agent/service/deregister/{self._id}")
 

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 from gossip._io import tcp
 from gossip._io.accept_loop import Listener
 from gossip._io.server_socket import FILE_LIMIT_HINT, bind_error, files_max
+from gossip._io.tasks import cancel_and_wait
 from gossip.members import Address
 from gossip.mesh.errors import RefusedError
 from gossip.mesh.log_once import LogOnce, log
@@ -135,10 +136,4 @@ class Listeners:
             if self.tasks:
                 await asyncio.wait(self.tasks, timeout=grace)
         finally:
-            await cancel_and_wait(self.tasks)
-
-
-async def cancel_and_wait(tasks: Iterable[asyncio.Task[Any]]) -> None:
-    """Cancels tasks, and waits for them to finish."""
-    if cancelled := [task for task in tasks if task.cancel()]:
-        await asyncio.wait(cancelled)
+            await cancel_and_wait(*self.tasks)

@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 from gossip import Coordinate
 from gossip._admin.reports import Checkup, Path, PoolMember, Why
 from gossip._io.seed_resolver import lookup
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._util.closing_mixin import Closing
 from gossip.errors import RequestError, StateError, TimeoutExpired
@@ -183,8 +183,7 @@ class Client(Closing):
         if self._writer is None or self._reading is None:
             return
         self._end(NoAgentError("the client was closed"))
-        self._reading.cancel()
-        await asyncio.wait([self._reading])
+        await cancel_and_wait(self._reading)
         self._writer.close()
         with contextlib.suppress(OSError):
             await self._writer.wait_closed()

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import Protocol, get_args
 
 import gossip
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip.events import kind_of
 from gossip.rpc import limits
 from gossip.rpc.codec import Filter, event_record, parse_filter
@@ -200,11 +200,7 @@ class Connection:
     async def _stop(self, seq: int) -> None:
         """Stops the stream or monitor with this sequence number, if there is one."""
         tasks = [self._subscriptions.pop((kind, seq), None) for kind in ("stream", "monitor")]
-        ending = [task for task in tasks if task is not None]
-        for task in ending:
-            task.cancel()
-        if ending:
-            await asyncio.wait(ending)
+        await cancel_and_wait(*tasks)
 
     def _require_capacity(self, seq: int) -> None:
         if ("stream", seq) in self._subscriptions:

@@ -12,7 +12,7 @@ from typing import Self
 import gossip
 from gossip._admin.context import AdminContext
 from gossip._io.server_socket import ServerSocket, streams
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.closing_mixin import Closing
 from gossip._util.server_access_rules import parse_listen_address
 from gossip.rpc import limits
@@ -98,11 +98,7 @@ class Server(Closing):
         logging.getLogger("gossip").removeHandler(self.log_lines)
         self._address = None
         await self._server_socket.close()
-        tasks = list(self._connections.values())
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks)
+        await cancel_and_wait(*self._connections.values())
 
     async def __aenter__(self) -> Self:
         return await self.start()

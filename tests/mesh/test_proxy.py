@@ -14,6 +14,7 @@ import pytest
 
 import gossip
 from gossip._io.socket_owner import SocketOwner
+from gossip._io.tasks import cancel_and_wait
 from gossip._io.tcp_state import reset_on_close
 from gossip._tls import ca_rotation
 from gossip._tls.spiffe import ServiceName
@@ -478,7 +479,7 @@ async def test_programs_that_wait_for_each_other_start_and_others_keep_waiting()
         assert done.pop().exception() is None
         with pytest.raises(UnreachableError):
             await web.wait_for_upstreams(0)
-        await sockets.cancel_and_wait(waits)
+        await cancel_and_wait(*waits)
 
 
 async def test_calls_take_at_most_half_of_the_open_files(monkeypatch, caplog) -> None:

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, Protocol
 import gossip
 from gossip._admin.connect.certificates import Certificates, Issuer
 from gossip._admin.connect.watch_index import WatchIndex
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._tls.ca_rotation import RotatingCA
 from gossip._tls.intention_match import match_intention
 from gossip._tls.spiffe import ServiceName
@@ -180,9 +180,7 @@ class ConnectManager:
         try:
             yield
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.wait(tasks)
+            await cancel_and_wait(*tasks)
 
     async def _poll(self) -> None:
         with suppress(gossip.StateError):  # the node was closed

@@ -32,6 +32,7 @@ from typing import TYPE_CHECKING
 from gossip._io import clock, limits
 from gossip._io.cleanup_steps import close_all
 from gossip._io.files import is_empty, on_disk
+from gossip._io.tasks import cancel_and_wait
 from gossip._runtime.storage.uptime import FIRST_HOUR, resume_point, tombstone_cutoff
 from gossip._util.validation import is_bad_path
 from gossip.errors import ConfigError
@@ -337,9 +338,7 @@ class StateFile:
     async def close(self) -> None:
         """Writes pending changes, and closes the file. Does not wait for a disk that hangs."""
         task, self._task = self._task, None
-        if task is not None:
-            task.cancel()
-            await asyncio.wait([task])
+        await cancel_and_wait(task)
         until = self._driver.loop.time() + limits.DISK_END_SECONDS
         await close_all(
             *(() if task is None else (partial(self._try, self._write, until),)),

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
 import gossip
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.text import one_line
 from gossip.agent.component import Component, Context
 from gossip.agent.components.event_handler_input import (
@@ -78,8 +78,7 @@ class Worker:
             await asyncio.wait([self._task], timeout=timeout)
         if self._task is not None:
             _log.warning("event handler %r is stopped as the agent exits", self.handler.command)
-            self._task.cancel()
-            await asyncio.wait([self._task])
+            await cancel_and_wait(self._task)
 
     async def _work(self) -> None:
         try:

@@ -12,7 +12,7 @@ from typing import Any, Self, TypeAlias
 
 import gossip
 from gossip._io.server_socket import ServerSocket, bind_error, streams
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._native.dns import key_of
 from gossip._util.closing_mixin import Closing
 from gossip._util.server_access_rules import parse_listen_address
@@ -211,11 +211,7 @@ class Server(Closing):
             self._socket.close()
             self._socket = None
         await self._tcp_socket.close()
-        tasks = [*self._connections, *self._forwarded]
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks)
+        await cancel_and_wait(*self._connections, *self._forwarded)
 
     async def __aenter__(self) -> Self:
         return await self.start()

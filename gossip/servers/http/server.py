@@ -12,7 +12,7 @@ from typing import Self
 import gossip
 from gossip._admin.connect.manager import ConnectManager
 from gossip._admin.context import AdminContext
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.closing_mixin import Closing
 from gossip._util.server_access_rules import parse_listen_address
 from gossip.catalog import Services
@@ -200,18 +200,14 @@ class Server(Closing):
         """Ends the blocking queries, and closes all connections."""
         self.api.close()
         await self.page.close()
-        for task in self._tasks:
-            task.cancel()
-            await asyncio.wait([task])
+        await cancel_and_wait(*self._tasks)
         await self._exit_stack.aclose()
         if self._listener is not None:
             await self._listener.close()
             self._listener = None
         if self._failover is not None:
             await self._failover.close()
-        for restore in [*self._restores]:
-            restore.cancel()
-            await asyncio.wait([restore])
+        await cancel_and_wait(*self._restores)
 
     async def __aenter__(self) -> Self:
         return await self.start()

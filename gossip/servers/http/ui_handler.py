@@ -12,7 +12,7 @@ from typing import Any
 from aiohttp import web
 
 import gossip
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.jsonable import to_jsonable
 from gossip.catalog import ANYTHING
 from gossip.servers.http.handler_types import HandlerContext
@@ -70,9 +70,7 @@ class UIHandler:
         """Ends all streams."""
         self._closing = True
         self.end_streams()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_and_wait(*self._tasks)
 
     def end_streams(self) -> None:
         """Ends all streams. Browsers whose token is still valid reconnect."""

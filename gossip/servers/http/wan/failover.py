@@ -7,7 +7,7 @@ from time import monotonic
 from typing import Any, NamedTuple
 
 import gossip
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip.catalog import Health
 from gossip.catalog.failover import FailoverSetting
 from gossip.servers.http.params import HTTPError
@@ -75,10 +75,7 @@ class Failover:
 
     async def close(self) -> None:
         """Ends the requests in flight."""
-        if requests := [*self._requests.values()]:
-            for request in requests:
-                request.cancel()
-            await asyncio.wait(requests)
+        await cancel_and_wait(*self._requests.values())
 
     async def _request(self, path: str) -> RemoteInstances:
         answered = set()

@@ -24,7 +24,7 @@ from yarl import URL
 
 import gossip
 from gossip._io.seed_functions import as_list
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.closing_mixin import Closing
 from gossip.catalog.load_balancing import nearest
 from gossip.catalog.records import GATEWAY
@@ -202,9 +202,7 @@ class Forwarder(Closing):
     async def close(self) -> None:
         """Closes all connections, aborting the requests in flight."""
         await self.nearest.close()
-        if self._failure_watcher is not None:
-            self._failure_watcher.cancel()
-            await asyncio.wait([self._failure_watcher])
+        await cancel_and_wait(self._failure_watcher)
         for session in self._sessions.values():
             await session.close()
 

@@ -15,7 +15,7 @@ from time import monotonic
 from typing import Any, Protocol, TypeVar
 
 import gossip
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.text import printable
 from gossip.servers.http.params import HTTPError
 
@@ -94,10 +94,7 @@ class NearestDatacenter:
 
     async def close(self) -> None:
         """Ends the probes."""
-        if probes := [*self._probes.values()]:
-            for probe in probes:
-                probe.cancel()
-            await asyncio.wait(probes)
+        await cancel_and_wait(*self._probes.values())
 
     async def _request(
         self, datacenter: str, send: Callable[[], Awaitable[T]], deadline: float

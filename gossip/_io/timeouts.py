@@ -1,10 +1,10 @@
-"""A timeout that tolerates a stalled event loop."""
+"""Timeouts: one that tolerates a stalled event loop, and one that raises no error."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable
+from contextlib import asynccontextmanager, suppress
 
 LATE = 0.05
 GRACE = 0.5
@@ -34,3 +34,10 @@ async def stall_tolerant_timeout(seconds: float | None) -> AsyncIterator[None]:
             yield
         finally:
             timer.cancel()
+
+
+async def wait_at_most(seconds: float, work: Awaitable[object]) -> None:
+    """Awaits `work`, and cancels it without an error after `seconds`."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            await work

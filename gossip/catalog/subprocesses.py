@@ -18,6 +18,8 @@ import threading
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 
+from gossip._io.timeouts import wait_at_most
+
 NOT_INHERITED = {"NOTIFY_SOCKET", "GOSSIP_KEY", "GOSSIP_RPC_AUTH"}
 """Environment variables hidden from subprocesses: our secrets and the systemd notify socket."""
 
@@ -86,18 +88,14 @@ class Subprocess:
             await self._finished.wait()
         if (code := self._process.returncode) is None:
             raise OverflowError
-        with suppress(TimeoutError):
-            async with asyncio.timeout(DRAIN_SECONDS):
-                await self._closed.wait()
+        await wait_at_most(DRAIN_SECONDS, self._closed.wait())
         return code
 
     async def terminate(self) -> None:
         """Stops reading, and terminates the process group: SIGTERM first, then SIGKILL."""
         self._close_pipes(*self._pipes)
         self._signal(signal.SIGTERM)
-        with suppress(TimeoutError):
-            async with asyncio.timeout(KILL_AFTER):
-                await self._exited.wait()
+        await wait_at_most(KILL_AFTER, self._exited.wait())
         self._signal(signal.SIGKILL)
 
     def _signal(self, number: signal.Signals) -> None:

@@ -14,6 +14,7 @@ from typing import Any
 
 from gossip._io.addresses import is_local, is_unspecified, source_towards
 from gossip._io.tasks import cancel_and_wait, spawn
+from gossip._io.timeouts import wait_at_most
 from gossip.members import Address
 from gossip.mesh.agent_client import AgentClient
 from gossip.mesh.errors import AgentError
@@ -82,10 +83,8 @@ class Registration:
 
     async def _report_loop(self, is_healthy: bool) -> None:
         while True:
-            with suppress(TimeoutError):
-                interval = REPORT_SECONDS if is_healthy else UNHEALTHY_REPORT_SECONDS
-                async with asyncio.timeout(interval):
-                    await self._wakeup.wait()
+            interval = REPORT_SECONDS if is_healthy else UNHEALTHY_REPORT_SECONDS
+            await wait_at_most(interval, self._wakeup.wait())
             self._wakeup.clear()
             try:
                 is_healthy = await self._report()

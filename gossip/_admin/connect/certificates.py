@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
 from gossip._admin.connect.watch_index import WatchIndex
+from gossip._io.timeouts import wait_at_most
 from gossip.catalog import Services
 
 if TYPE_CHECKING:
@@ -62,9 +62,7 @@ class Certificates:
         """Returns the roots of other datacenters. Waits for the first fetch: after a restart of the
         agent, an empty answer would make proxies stop trusting those datacenters."""
         self.wanted.set()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(FETCH_SECONDS):
-                await self.fetched.wait()
+        await wait_at_most(FETCH_SECONDS, self.fetched.wait())
         return self.remote_roots
 
     def leaf(self, service: str) -> Leaf:

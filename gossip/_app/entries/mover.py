@@ -24,6 +24,7 @@ from gossip._app.entries.receivers import Receivers
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
 from gossip._io.clock import monotonic
+from gossip._io.timeouts import wait_at_most
 from gossip.errors import RequestError, TimeoutExpired
 
 
@@ -126,9 +127,7 @@ class Mover:
                     seconds = limits.SLICE_SECONDS * (4 if is_busy else 1)
                 elif self._queues:
                     self._progress.clear()
-                    with suppress(TimeoutError):
-                        async with asyncio.timeout(pause):
-                            await self._progress.wait()
+                    await wait_at_most(pause, self._progress.wait())
                     pause = min(2 * pause, limits.REFUSED_SECONDS)
         finally:
             self._task = None

@@ -7,14 +7,14 @@ not use up that time.
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from importlib.util import find_spec
 
 import gossip
 from gossip._io.tasks import in_background
+from gossip._io.timeouts import wait_at_most
 from gossip._util.packages import install_hint
 from gossip.agent.component import Component, Context
 
@@ -54,9 +54,7 @@ class KubernetesWatchComponent(Component):
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         async with in_background(self._cluster.run()):
-            with suppress(TimeoutError):
-                async with asyncio.timeout(FIRST_LIST_SECONDS):
-                    await self._cluster.listed()
+            await wait_at_most(FIRST_LIST_SECONDS, self._cluster.listed())
             yield
 
 

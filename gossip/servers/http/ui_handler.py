@@ -13,6 +13,7 @@ from aiohttp import web
 
 import gossip
 from gossip._io.tasks import cancel_and_wait, spawn
+from gossip._io.timeouts import wait_at_most
 from gossip._util.jsonable import to_jsonable
 from gossip.catalog import ANYTHING
 from gossip.servers.http.handler_types import HandlerContext
@@ -113,7 +114,7 @@ class UIHandler:
                 text = json.dumps(message, separators=(",", ":"))
                 await response.write(f"data: {text}\n\n".encode())
                 await asyncio.sleep(MESSAGE_INTERVAL)
-                await _wait_for_change(wake, keep_alive_at - time.monotonic())
+                await wait_at_most(max(keep_alive_at - time.monotonic(), 0.0), wake.wait())
         except gossip.StateError:
             pass  # the node was closed
         finally:
@@ -155,12 +156,3 @@ class UIHandler:
             self.feed.apply_catalog(catalog, time.time())
             await asyncio.sleep(MESSAGE_INTERVAL)
             await services.changed(ANYTHING, index)
-
-
-async def _wait_for_change(wake: asyncio.Event, seconds: float) -> None:
-    """Waits until `wake` is set, for at most `seconds`."""
-    try:
-        async with asyncio.timeout(max(seconds, 0.0)):
-            await wake.wait()
-    except TimeoutError:
-        pass

@@ -1,8 +1,9 @@
-"""A mixin for objects that `async with` closes."""
+"""Mixins for objects that `async with` starts and closes."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from typing import Self
 
 
 class Closing(ABC):
@@ -13,3 +14,13 @@ class Closing(ABC):
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
+
+
+class Starting(Closing):
+    """Mixin: entering the block also calls `start()`."""
+
+    @abstractmethod
+    async def start(self) -> Self: ...
+
+    async def __aenter__(self) -> Self:
+        return await self.start()

@@ -26,7 +26,7 @@ from gossip import (
 )
 from gossip._io.tasks import cancel_and_wait
 from gossip._io.timeouts import stall_tolerant_timeout
-from gossip._util.closing_mixin import Closing
+from gossip._util.closing_mixin import Starting
 from gossip.consensus.engine_client import EngineResponseError
 from gossip.consensus.engine_process import Engine
 from gossip.consensus.engine_requests import Requests
@@ -86,7 +86,7 @@ class Holder:
     fence: int
 
 
-class Group(Closing):
+class Group(Starting):
     """A few members of a pool that agree on a map, and on who leads what.
 
         async with gossip.consensus.Group(node, directory="/var/lib/app/raft") as group:
@@ -206,9 +206,6 @@ class Group(Closing):
         with contextlib.suppress(GossipError, TimeoutError):
             async with asyncio.timeout(TAG_SECONDS):
                 await set_tag(self._node, self._tag, None)
-
-    async def __aenter__(self) -> Self:
-        return await self.start()
 
     def _background(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = asyncio.create_task(work)

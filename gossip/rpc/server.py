@@ -13,7 +13,7 @@ import gossip
 from gossip._admin.context import AdminContext
 from gossip._io.server_socket import ServerSocket, streams
 from gossip._io.tasks import cancel_and_wait, spawn
-from gossip._util.closing_mixin import Closing
+from gossip._util.closing_mixin import Starting
 from gossip._util.server_access_rules import parse_listen_address
 from gossip.rpc import limits
 from gossip.rpc.commands import Commands, Handlers
@@ -26,7 +26,7 @@ DEFAULT_PORT = 7373
 _log = logging.getLogger("gossip.rpc")
 
 
-class Server(Closing):
+class Server(Starting):
     """Lets clients of Serf's RPC operate a node: our `gossip` command, `serf`, and
     `gossip.rpc.Client`.
 
@@ -99,9 +99,6 @@ class Server(Closing):
         self._address = None
         await self._server_socket.close()
         await cancel_and_wait(*self._connections.values())
-
-    async def __aenter__(self) -> Self:
-        return await self.start()
 
     def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

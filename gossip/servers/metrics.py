@@ -12,7 +12,7 @@ from typing import Any, Self
 
 from gossip._io.server_socket import ServerSocket, streams
 from gossip._io.tasks import spawn
-from gossip._util.closing_mixin import Closing
+from gossip._util.closing_mixin import Starting
 from gossip._util.server_access_rules import cross_site_error, parse_listen_address
 
 DEFAULT_PORT = 9746
@@ -24,7 +24,7 @@ CLIENT_SECONDS = 10.0
 App = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
 
-class Server(Closing):
+class Server(Starting):
     """Serves a WSGI app. On loopback it rejects cross-site requests, like the HTTP API."""
 
     def __init__(self, app: App, bind: str) -> None:
@@ -44,9 +44,6 @@ class Server(Closing):
         await self._server_socket.close()
         for task in self._tasks:
             task.cancel()
-
-    async def __aenter__(self) -> Self:
-        return await self.start()
 
     def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         task = spawn(self._serve(reader, writer))

@@ -14,7 +14,7 @@ import gossip
 from gossip._io.server_socket import ServerSocket, bind_error, streams
 from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._native.dns import key_of
-from gossip._util.closing_mixin import Closing
+from gossip._util.closing_mixin import Starting
 from gossip._util.server_access_rules import parse_listen_address
 from gossip.catalog import Catalog, Services
 from gossip.catalog.failover import covers
@@ -54,7 +54,7 @@ _CODES = [code for code in Code if code <= Code.REFUSED]  # those that fit the h
 ForwardQuery: TypeAlias = Callable[[str, bytes, bool], Awaitable[bytes | None]]
 
 
-class Server(Closing):
+class Server(Starting):
     """Serves DNS for a pool's services, nodes and addresses, from this agent's catalog.
 
         async with gossip.Node("a", state=True) as node, Services(node) as services:
@@ -212,9 +212,6 @@ class Server(Closing):
             self._socket = None
         await self._tcp_socket.close()
         await cancel_and_wait(*self._connections, *self._forwarded)
-
-    async def __aenter__(self) -> Self:
-        return await self.start()
 
     def _readable(self, datagrams: socket.socket, most: int = DATAGRAMS) -> None:
         """Serves up to `most` queries. The socket is read directly, because asyncio's datagram

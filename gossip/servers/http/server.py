@@ -13,7 +13,7 @@ import gossip
 from gossip._admin.connect.manager import ConnectManager
 from gossip._admin.context import AdminContext
 from gossip._io.tasks import cancel_and_wait, spawn
-from gossip._util.closing_mixin import Closing
+from gossip._util.closing_mixin import Starting
 from gossip._util.server_access_rules import parse_listen_address
 from gossip.catalog import Services
 from gossip.consensus import Group
@@ -32,7 +32,7 @@ DEFAULT_PORT = 8500
 DEFAULT_ADDRESS = f"127.0.0.1:{DEFAULT_PORT}"
 
 
-class Server(Closing):
+class Server(Starting):
     """Serves Consul's HTTP API from this node's copy of the catalog.
 
         async with gossip.catalog.Services(node) as services, Server(services, "127.0.0.1:8500"):
@@ -208,9 +208,6 @@ class Server(Closing):
         if self._failover is not None:
             await self._failover.close()
         await cancel_and_wait(*self._restores)
-
-    async def __aenter__(self) -> Self:
-        return await self.start()
 
 
 def _tokens(token: str, read_token: str, services: Mapping[str, str] | None) -> Tokens:

@@ -13,7 +13,7 @@ from aiohttp import web
 
 import gossip
 from gossip._tls.pool_tls import PoolSSLContext, pool_server_context
-from gossip._util.closing_mixin import Closing
+from gossip._util.closing_mixin import Starting
 from gossip.catalog.records import GATEWAY
 from gossip.servers.http.auth import NO_SERVICES, is_unprivileged
 from gossip.servers.http.connections import Listener
@@ -35,7 +35,7 @@ SERVER_FAILURE = 2
 _log = logging.getLogger("gossip")
 
 
-class GatewayServer(Closing):
+class GatewayServer(Starting):
     """Serves the API to peers that prove they have a key of the pool."""
 
     def __init__(
@@ -73,9 +73,6 @@ class GatewayServer(Closing):
         """Closes all connections."""
         if self._listener is not None:
             await self._listener.close()
-
-    async def __aenter__(self) -> Self:
-        return await self.start()
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         path = path_of(request)

@@ -7,6 +7,7 @@ is limited, so a flood of different names is published early.
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import OrderedDict
 from typing import Generic, NamedTuple, TypeVar
 
@@ -32,10 +33,8 @@ class NamedEvent(NamedTuple, Generic[E]):
     event: E
 
 
-class _FlushWindow:
-    """The flush deadline: the end of the coalesce or the quiescent period, whichever is first."""
-
-    __slots__ = ("_period", "_period_end", "_quiescence", "_quiet_end")
+class _Coalescer(ABC, Generic[E]):
+    """Flushes at the end of the coalesce or the quiescent period, whichever is first."""
 
     def __init__(self, period: float, quiescence: float) -> None:
         self._period = period
@@ -43,48 +42,44 @@ class _FlushWindow:
         self._period_end: float | None = None
         self._quiet_end = 0.0
 
-    def touch(self, now: float) -> None:
+    def _touch(self, now: float) -> None:
         if self._period_end is None:
             self._period_end = now + self._period
         self._quiet_end = now + self._quiescence
 
     @property
     def deadline(self) -> float | None:
+        """When `flush` is due; None if no event is pending."""
         return None if self._period_end is None else min(self._period_end, self._quiet_end)
 
-    def end(self) -> None:
-        self._period_end = None
+    def flush(self, now: float) -> list[E]:
+        """The events that are due; empty if it is too early."""
+        deadline = self.deadline
+        return [] if deadline is None or now < deadline else self._flush_now()
+
+    @abstractmethod
+    def _flush_now(self) -> list[E]: ...
 
 
-class MemberCoalescer(Generic[E]):
-    """Keeps the newest event of each member.
+class MemberCoalescer(_Coalescer[E]):
+    """Keeps the newest event of each member, and flushes the events grouped by kind.
 
     A member is skipped if its last published event had the same kind, except for updates.
     """
 
     def __init__(self, period: float, quiescence: float) -> None:
-        self._window = _FlushWindow(period, quiescence)
+        super().__init__(period, quiescence)
         self._waiting: OrderedDict[str, MemberEvent[E]] = OrderedDict()
         self._delivered: OrderedDict[str, str] = OrderedDict()
 
-    @property
-    def deadline(self) -> float | None:
-        """When `flush` is due; None if no event is pending."""
-        return self._window.deadline
-
     def add(self, event: MemberEvent[E], now: float) -> list[E]:
         """Adds an event. Returns the events to publish now: none, unless the buffer is full."""
-        self._window.touch(now)
+        self._touch(now)
         self._waiting[event.name] = event
         return self._flush_now() if len(self._waiting) >= limits.COALESCED_MAX else []
 
-    def flush(self, now: float) -> list[E]:
-        """The events that are due, grouped by kind; empty if it is too early."""
-        deadline = self.deadline
-        return [] if deadline is None or now < deadline else self._flush_now()
-
     def _flush_now(self) -> list[E]:
-        self._window.end()
+        self._period_end = None
         by_kind: dict[str, list[E]] = {}
         for event in self._waiting.values():
             if event.kind != "updated" and self._delivered.get(event.name) == event.kind:
@@ -98,25 +93,20 @@ class MemberCoalescer(Generic[E]):
         return [event for events in by_kind.values() for event in events]
 
 
-class UserCoalescer(Generic[E]):
+class UserCoalescer(_Coalescer[E]):
     """Keeps the events with the highest Lamport time of each name, if they may be merged."""
 
     def __init__(self, period: float, quiescence: float) -> None:
-        self._window = _FlushWindow(period, quiescence)
+        super().__init__(period, quiescence)
         self._waiting: OrderedDict[str, list[NamedEvent[E]]] = OrderedDict()
         self._count = 0
-
-    @property
-    def deadline(self) -> float | None:
-        """When `flush` is due; None if no event is pending."""
-        return self._window.deadline
 
     def add(self, event: NamedEvent[E], now: float) -> list[E]:
         """Adds an event. Returns the events to publish now: this one if it may not be merged, or
         all if the buffer is full."""
         if not event.coalesce:
             return [event.event]
-        self._window.touch(now)
+        self._touch(now)
         waiting = self._waiting.setdefault(event.name, [])
         if waiting and event.ltime > waiting[0].ltime:
             self._count -= len(waiting)
@@ -126,13 +116,8 @@ class UserCoalescer(Generic[E]):
             self._count += 1
         return self._flush_now() if self._count >= limits.COALESCED_MAX else []
 
-    def flush(self, now: float) -> list[E]:
-        """The events that are due; empty if it is too early."""
-        deadline = self.deadline
-        return [] if deadline is None or now < deadline else self._flush_now()
-
     def _flush_now(self) -> list[E]:
-        self._window.end()
+        self._period_end = None
         events = [each.event for waiting in self._waiting.values() for each in waiting]
         self._waiting.clear()
         self._count = 0

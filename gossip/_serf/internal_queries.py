@@ -46,14 +46,6 @@ class InternalQueryResponder:
             return encode_conflict_response(None)
         _, ip, port, meta, versions, *_ = row
         status, _, _ = serf_state
-        low, high, current, delegate_low, delegate_high, delegate_current = versions
         return encode_conflict_response(
-            ConflictResponse(
-                decode_name(name),
-                ip,
-                port,
-                decode_tags(meta),
-                status,
-                (low, high, current, delegate_low, delegate_high, delegate_current),
-            )
+            ConflictResponse(decode_name(name), ip, port, decode_tags(meta), status, versions)
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from gossip._core import pack
@@ -49,7 +49,7 @@ class ConflictResponse(NamedTuple):
     port: int
     tags: Mapping[str, str]
     status: int
-    versions: tuple[int, int, int, int, int, int]
+    versions: Sequence[int]
 
 
 class KeyResponse(NamedTuple):

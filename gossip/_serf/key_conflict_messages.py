@@ -60,10 +60,6 @@ class KeyResponse(NamedTuple):
     keys: tuple[str, ...] | None = None
     primary_key: str = ""
 
-    @property
-    def listed(self) -> tuple[str, ...]:
-        return self.keys or ()
-
 
 def encode_conflict_response(found: ConflictResponse | None) -> bytes:
     """Encodes a response to a conflict query; None, for an unknown member, becomes a nil body."""

@@ -103,7 +103,7 @@ class KeyTally:
             return
         if response.message:
             self._notes[node] = response.message
-        self._keys.update(response.listed)
+        self._keys.update(response.keys or ())
         if response.primary_key:
             self._primary[response.primary_key] += 1
 

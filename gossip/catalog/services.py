@@ -506,7 +506,8 @@ class Services(Discovery, Closing):
         if sidecar is not None and sidecar.proxy.get("DestinationServiceID") == id:
             self._deregister(sidecar.id)
         self._remove(id)
-        self._delete_saved(id)
+        if self._store is not None:
+            self._store.remove(id)
 
     def _remove(self, id: str) -> None:
         """Removes the service before its checks, because without them it would seem to pass."""
@@ -576,10 +577,6 @@ class Services(Discovery, Closing):
         elif (only_added := self._registration(service_id, self._added)).kinds:
             self._store.save(only_added)
         else:  # an earlier registration may have been saved
-            self._store.remove(service_id)
-
-    def _delete_saved(self, service_id: str) -> None:
-        if self._store is not None:
             self._store.remove(service_id)
 
     def _resumed_checks(

@@ -333,10 +333,10 @@ class Client(Closing):
 
     async def list_keys(self) -> KeyCounts:
         """Which keys are installed, and on how many members each."""
-        return _key_counts(await self._request("list-keys"))
+        return _key_counts(await self._send("list-keys", {}))
 
     async def _change_key(self, command: str, key: str) -> KeyCounts:
-        return _key_counts(await self._request(command, Key=key))
+        return _key_counts(await self._send(command, {"Key": key}))
 
     # The agent.
 
@@ -409,7 +409,7 @@ class Client(Closing):
 
     async def _call(self, command: str, **body: object) -> Any:
         """Returns the body of the response. Raises if the agent reports an error."""
-        response = await self._request(command, **body)
+        response = await self._send(command, body)
         if response.error in (WRONG_KEY, AUTH_REQUIRED):
             how = "needs a key" if response.error == AUTH_REQUIRED else "refuses the key"
             text = f"the agent at {self.address} {how}: give the agent's key with --rpc-auth-file"
@@ -417,9 +417,6 @@ class Client(Closing):
         if response.error:
             raise RequestError(response.error)
         return response.body
-
-    async def _request(self, command: str, **body: object) -> Response:
-        return await self._send(command, body, None)
 
     async def _subscribe(
         self, command: str, read: Callable[[Any], Sequence[T] | None], **body: object
@@ -437,7 +434,7 @@ class Client(Closing):
             raise RequestError(response.error)
         return stream
 
-    async def _send(self, command: str, body: Body, stream: Stream[Any] | None) -> Response:
+    async def _send(self, command: str, body: Body, stream: Stream[Any] | None = None) -> Response:
         if self._closed_error is not None:
             raise self._closed_error
         if self._writer is None:

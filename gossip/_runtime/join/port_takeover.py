@@ -61,7 +61,7 @@ class PortTakeover:
         self._empty_polls += 1
         alive = [each for each in self._holders if self._driver.up_at(each)]
         for address in alive if self._empty_polls == 1 else ():
-            self._driver.tasks.start(_dial(joiner, address))  # a refusal starts a probe
+            self._driver.tasks.start(joiner.redial(address))  # a refusal starts a probe
         return not alive or self._empty_polls >= _CRASH_POLLS
 
     async def _take_over(self) -> None:
@@ -103,7 +103,3 @@ class PortTakeover:
             if ping and not ping.get("Node"):
                 ack = encode_message("ackResp", {"SeqNo": ping.get("SeqNo", 0)})
                 udp.sendto(envelope.encode(ack), source)
-
-
-async def _dial(joiner: Joiner, address: Address) -> None:
-    await joiner.redial(address)

@@ -79,9 +79,9 @@ def test_a_list_longer_than_an_answer_is_cut_where_serf_cuts_it() -> None:
     assert listed(19, "n-1").message == ""
     cut = listed(20, "n-1")
     assert cut.message == "truncated key list response, showing first 17 of 20 keys"
-    assert (cut.result, len(cut.listed)) == (True, 17)
-    assert len(listed(32, "n-1").listed) == 17
-    assert len(listed(32, "n" * 128).listed) < 17
+    assert (cut.result, len(cut.keys)) == (True, 17)
+    assert len(listed(32, "n-1").keys) == 17
+    assert len(listed(32, "n" * 128).keys) < 17
 
 
 def test_the_size_of_an_answer_is_that_of_its_bytes() -> None:

@@ -9,10 +9,7 @@ import subprocess
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-FORWARDED_SIGNALS = (
-    *(signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT),
-    *(signal.SIGUSR1, signal.SIGUSR2),
-)
+from gossip.cli._signals import FORWARDED
 
 
 async def run(argv: Sequence[str], started: Callable[[], object]) -> int:
@@ -24,7 +21,7 @@ async def run(argv: Sequence[str], started: Callable[[], object]) -> int:
             process.send_signal(number)
 
     # Install the handlers first, so that no signal can kill this process and orphan the program.
-    for number in FORWARDED_SIGNALS:
+    for number in FORWARDED:
         if signal.getsignal(number) != signal.SIG_IGN:
             asyncio.get_running_loop().add_signal_handler(number, hand_on, number)
     process = subprocess.Popen(argv, close_fds=False)  # it inherits our descriptors

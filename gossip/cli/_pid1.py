@@ -9,10 +9,8 @@ from __future__ import annotations
 import os
 import signal
 
-_FORWARDED = {
-    *(signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT),
-    *(signal.SIGUSR1, signal.SIGUSR2),
-}
+from gossip.cli._signals import FORWARDED
+
 _SI_KERNEL = 0x80
 """The `si_code` of a signal from the terminal, which the child has already received."""
 
@@ -24,7 +22,7 @@ def fork_init() -> None:
     Reaping needs a separate process: inside the agent, it could steal the exit status of the
     agent's own subprocesses.
     """
-    waited = {*_FORWARDED, signal.SIGCHLD}
+    waited = {*FORWARDED, signal.SIGCHLD}
     before = signal.pthread_sigmask(signal.SIG_BLOCK, waited)
     child = os.fork()
     if child == 0:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
+from operator import attrgetter
 
 from gossip.sim._parallel import Effort
 from gossip.sim.papers import confidence_intervals
@@ -108,22 +109,10 @@ class Tally:
         ]
 
 
-def false_positive_count(outcome: Outcome) -> int:
-    return outcome.false_positives
-
-
-def at_healthy(outcome: Outcome) -> int:
-    return outcome.at_healthy
-
-
-def messages(outcome: Outcome) -> int:
-    return outcome.messages
-
-
-def sent_bytes(outcome: Outcome) -> int:
-    return outcome.sent_bytes
-
-
+false_positive_count = attrgetter("false_positives")
+at_healthy = attrgetter("at_healthy")
+messages = attrgetter("messages")
+sent_bytes = attrgetter("sent_bytes")
 COUNTS = {"FP": false_positive_count, "FP at healthy": at_healthy}
 
 # The papers of one command share their runs.

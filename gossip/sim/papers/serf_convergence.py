@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import ceil, exp, inf, log, log10, sqrt
-from statistics import fmean
+from statistics import fmean, median_high
 
 from gossip.sim import _parallel
 from gossip.sim.papers.result import Result, chart, ratio, table
@@ -159,10 +159,6 @@ def spread(task: tuple[int, Case, int]) -> Spread:
     )
     waiting = sum(pool.swims[number].stats()["broadcasts_queued"] for number in up)
     return Spread(tuple(times), len(up), waiting / len(up))
-
-
-def median_high(times: Sequence[float]) -> float:
-    return sorted(times)[len(times) // 2]
 
 
 def format_times(times: Sequence[float]) -> str:

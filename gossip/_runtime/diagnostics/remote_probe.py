@@ -186,7 +186,7 @@ def _member(node: dict[str, Any]) -> Member:
     versions = _bytes(node["Vsn"]).ljust(6, b"\0")
     place = _bytes(node["Addr"]), node["Port"]
     row = _bytes(node["Name"]), *place, meta, versions, node["State"], node["Incarnation"], 0
-    return member_of((*row, False), tagged=versions[5] >= _SERF_SINCE)
+    return member_of((*row, False, False), tagged=versions[5] >= _SERF_SINCE)
 
 
 def _bytes(field: Any) -> bytes:

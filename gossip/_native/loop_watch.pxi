@@ -47,8 +47,10 @@ cdef bint loop_watch_look(loop_watch_t* w, int64_t* loop_seen_ns) noexcept nogil
     if now < due - (w.interval_ns * 2 // 3 if w.was_idle else w.interval_ns // 8):
         return False
     w.was_idle = loop_is_idle(w, now) and now < due + LOOK_LATE_NS
-    if w.was_idle:
-        gossip_store(loop_seen_ns, now)
+    # A stall counts from the previous look. Idleness alone is no sign of life: the loop may have
+    # ended, and left its descriptor's number to another loop.
+    if not w.was_idle:
+        gossip_store(loop_seen_ns, max(gossip_load(loop_seen_ns), due - w.interval_ns))
     gossip_store(&w.due_ns, now + w.interval_ns if w.was_idle else min(now, due))
     gossip_store(&w.asked, not w.was_idle)
     return not w.was_idle

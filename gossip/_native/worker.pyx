@@ -116,7 +116,7 @@ cdef class Worker:
         return bool(goes_on)
 
     def beat(self):
-        """The event loop's heartbeat. An idle loop needs none after `watch_loop`."""
+        """The event loop's heartbeat. An idle loop needs few after `watch_loop`."""
         gossip_store(&self.loop_seen_ns, monotonic_ns())
         if gossip_load(&self.silent):
             gossip_wake(&self.to_thread)

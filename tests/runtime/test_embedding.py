@@ -108,6 +108,30 @@ async def test_a_loop_that_waits_in_another_epoll_set_is_not_idle(monkeypatch):
             assert other.poll(SECONDS_MAX), "the packet thread asks for a beat"
 
 
+@pytest.mark.slow
+def test_a_loop_that_has_ended_is_stalled_although_the_next_loop_has_its_descriptor():
+    """The epoll set of the second loop gets the number of the first one's, and is idle."""
+    program = """
+import asyncio, gossip, logging, os
+
+async def start():
+    settings = {"bind": "127.0.0.1:0", "driver": "thread", "app_stall_timeout": 1.0}
+    node = await gossip.Memberlist("a", **settings).start()
+    await asyncio.sleep(0.6)  # the packet thread's first look always asks for a beat
+    return node
+
+class Exit(logging.Handler):
+    def emit(self, record):
+        os._exit(0 if "app_stall_timeout" in record.msg else 1)
+
+logging.getLogger("gossip").addHandler(Exit(logging.ERROR))
+node = asyncio.run(start())
+asyncio.run(asyncio.Event().wait())
+"""
+    with running(sys.executable, "-c", program, env=ENVIRONMENT) as child:
+        assert child.wait(SECONDS_MAX) == 0
+
+
 async def test_the_packet_thread_asks_for_a_beat_when_another_thread_has_run(monkeypatch):
     """That thread may have kept the GIL, while the loop still waits for events."""
     monkeypatch.setattr(limits, "LAG_INTERVAL_SECONDS", 0.02)

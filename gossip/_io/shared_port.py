@@ -19,6 +19,7 @@ import socket
 from collections.abc import Callable
 from contextlib import suppress
 
+from gossip._io import clock, limits
 from gossip._io.local_nodes import bind_abstract, label_digest
 from gossip._io.virtual_loop_marker import VirtualTimeLoop
 from gossip._native.udp import keep_from_children
@@ -63,18 +64,24 @@ def hold(bind: Address) -> socket.socket | None:
     return held
 
 
-async def pause(bind: Address, seconds: float, is_settled: Callable[[], bool]) -> None:
+async def pause(
+    bind: Address, seconds: float, is_settled: Callable[[], bool], *, rechecks: bool = False
+) -> None:
     """Sleeps between two polls of the port. If its holder has called `hold`, and `is_settled()`,
-    skips all polls until that holder ends."""
+    skips all polls until that holder ends. Pass `rechecks` if `is_settled` can change earlier."""
     loop = asyncio.get_running_loop()
     if not isinstance(loop, VirtualTimeLoop):
         with suppress(OSError), socket.socket(socket.AF_UNIX) as sock:
             sock.setblocking(False)
             sock.connect(_holder_name(bind))
-            if is_settled():
-                keep_from_children(sock.fileno())
+            keep_from_children(sock.fileno())
+            while is_settled():
                 seconds *= random.random()  # the waiting nodes must not all bind the port at once
-                await loop.sock_recv(sock, 1)
+                limit = clock.until_tick(limits.IDLE_BEAT_SECONDS) if rechecks else None
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(limit):
+                        await loop.sock_recv(sock, 1)
+                    break
     await asyncio.sleep(seconds)
 
 

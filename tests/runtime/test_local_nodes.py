@@ -11,7 +11,7 @@ import gossip
 from gossip._io import limits, local_nodes
 from gossip._runtime.join.port_fallback import PortFallback
 from tests.support.manual import block
-from tests.support.nodes import SECONDS_MAX, own_loopback
+from tests.support.nodes import QUICK, SECONDS_MAX, own_loopback
 from tests.support.processes import need
 from tests.support.waiting import until
 
@@ -54,6 +54,21 @@ async def test_the_node_that_gets_the_port_again_knows_the_others_and_their_stat
         assert successor.address == PORT
         assert names(*successor.alive()) == names(successor, *others)
         assert successor.state.shared.setdefault("limit", b"default") == b"10"
+
+
+async def test_a_worker_joins_a_node_that_got_the_port_while_its_predecessor_seemed_alive(
+    monkeypatch,
+):
+    """A node on a fixed port looks for no local nodes, so only the worker can join the two."""
+    monkeypatch.setattr(limits, "PORT_POLL_SECONDS", 0.001)
+    monkeypatch.setattr(limits, "IDLE_BEAT_SECONDS", 0.05)
+    async with workers() as start:
+        first = await start(name="first", bind=str(PORT))
+        worker = await start(**QUICK, heal_interval=3600)
+        await until(lambda: worker.stats().seed_calls and worker.stats().core["probes"] > 3)
+        await first.close()
+        await start(name="second", bind=str(PORT))
+        await until(lambda: worker.member("second"))
 
 
 async def test_a_node_is_listed_while_it_runs_and_not_by_its_forked_child():

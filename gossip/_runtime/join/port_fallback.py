@@ -245,7 +245,9 @@ class PortFallback:
 
         while True:
             if known:  # each call leaves a connection in the owner's backlog
-                await shared_port.pause(self._bind_address, pause, is_known)
+                # The member at a fixed port may turn out to be the owner's predecessor.
+                is_fixed = not self._machine.is_port_shared()
+                await shared_port.pause(self._bind_address, pause, is_known, rechecks=is_fixed)
             else:
                 await asyncio.sleep(pause)
             if (known := is_known()) or not await self.listens():

@@ -49,13 +49,6 @@ from gossip._native.system cimport (
     sockaddr_in6,
 )
 
-cdef extern from "<time.h>" nogil:      # posix.time's <sys/time.h> may lack clock_gettime
-    cdef struct timespec:
-        long tv_sec
-        long tv_nsec
-    int CLOCK_REALTIME
-    int clock_gettime(int clock, timespec* now)
-
 cdef extern from "<sys/socket.h>" nogil:
     cdef struct sockaddr:
         sa_family_t sa_family
@@ -68,7 +61,8 @@ cdef extern from "<netinet/in.h>" nogil:
     uint16_t ntohs(uint16_t)
 
 cdef extern from "system.h" nogil:
-    int GOSSIP_CLOCK, GOSSIP_KEEPS_ERRORS
+    int CLOCK_REALTIME, GOSSIP_CLOCK, GOSSIP_KEEPS_ERRORS
+    int64_t gossip_clock_ns(int clock)
     bint gossip_keep_errors(int fd, bint ipv6)
     int gossip_next_error(int fd, sockaddr_in6* peer)
 
@@ -117,14 +111,8 @@ cdef struct trace_head_t:
     uint8_t[16] ip
 
 
-cdef int64_t clock_ns(int clock) noexcept nogil:
-    cdef timespec now
-    clock_gettime(clock, &now)
-    return <int64_t>now.tv_sec * 1_000_000_000 + now.tv_nsec
-
-
 cdef int64_t monotonic_ns() noexcept nogil:
-    return clock_ns(GOSSIP_CLOCK)
+    return gossip_clock_ns(GOSSIP_CLOCK)
 
 
 cdef void address_in(const sockaddr_in6* name, addr_t* peer) noexcept nogil:
@@ -433,7 +421,7 @@ cdef class Endpoint:
         cdef trace_head_t head
         cdef iovec[2] parts
         cdef msghdr message
-        head.at_ns = clock_ns(CLOCK_REALTIME)
+        head.at_ns = gossip_clock_ns(CLOCK_REALTIME)
         head.lost = self.trace_drops
         head.port = slot.peer.port
         head.sent = sent

@@ -44,7 +44,7 @@ cdef object shared_tags = lru_cache(maxsize=256)(_meta_and_tags)
 cdef object shared_tuple = lru_cache(maxsize=16)(tuple)
 
 
-cdef inline object item(items, Py_ssize_t at):
+cdef inline object item_at(items, Py_ssize_t at):
     """Of a tuple. With the limited API, Cython's `items[at]` takes five times as long."""
     return <object>PyTuple_GetItem(items, at)
 
@@ -70,16 +70,17 @@ cdef object address_object(ip, port):
 cpdef object member_of(row, bint tagged=False):
     """The collector does not track the result, which is immutable and so in no cycle."""
     cdef Py_ssize_t i
-    name, meta, address = item(row, 0), item(row, 3), address_object(item(row, 1), item(row, 2))
+    name, meta = item_at(row, 0), item_at(row, 3)
+    address = address_object(item_at(row, 1), item_at(row, 2))
     tags = _NO_TAGS
     if tagged:
         both = shared_tags(meta)
-        meta, tags = item(both, 0), item(both, 1)
-    values = (name_text(view_of(<bytes?>name)), address, meta, item(_STATUSES, item(row, 5)),
-              item(row, 6), shared_tuple(item(row, 4)), item(row, 7) / 1e9, tags)
+        meta, tags = item_at(both, 0), item_at(both, 1)
+    values = (name_text(view_of(<bytes?>name)), address, meta, item_at(_STATUSES, item_at(row, 5)),
+              item_at(row, 6), shared_tuple(item_at(row, 4)), item_at(row, 7) / 1e9, tags)
     member = PyType_GenericAlloc(<PyTypeObject*>Member, 0)
     for i in range(member_fields):      # from `silent` on, the fields are the row's own items
-        set_slot(item(MEMBER_SLOTS, i), member, item(values if i < 8 else row, i))
+        set_slot(item_at(MEMBER_SLOTS, i), member, item_at(values if i < 8 else row, i))
     gossip_untrack(address)
     gossip_untrack(member)
     return member

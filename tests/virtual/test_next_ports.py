@@ -43,6 +43,17 @@ async def test_a_dead_machine_fails_as_soon_as_its_first_port_does(world):
     assert world.now - began == pytest.approx(10, abs=0.1)
 
 
+@gossip.sim.test(seeds=1)
+async def test_a_dial_may_fail_before_it_is_awaited_as_with_eager_tasks(world):
+    def dial(*_):
+        failed = asyncio.get_running_loop().create_future()
+        failed.set_exception(gossip.RequestError("no route to host"))
+        return failed
+
+    with pytest.raises(gossip.JoinError, match="no route to host"):
+        await Joiner("me", 7946, frozenset(), False, dial, PORTS).join(["10.0.0.2"], None)
+
+
 @pytest.mark.parametrize(
     ("seed_text", "ports"),
     [("10.0.0.2", None), ("web/10.0.0.2", PORTS), ("10.0.0.2:7947", PORTS), ("10.0.0.2:80", PORTS)],

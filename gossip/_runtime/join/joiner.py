@@ -277,7 +277,8 @@ class Joiner:
         dials, untried = {first: address}, iter(ports[1 : limits.SEED_PORTS_MAX])
         try:
             while True:
-                running, pause = [it for it in dials if not it.done()], limits.NEXT_PORT_SECONDS
+                running = [it for it in dials if it is first or not it.done()]  # it may be eager
+                pause = limits.NEXT_PORT_SECONDS
                 await asyncio.wait(running, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
                 for dial, dialed in dials.items():
                     if dial.done() and (dial is first or not (dial.exception() or dial.result())):

@@ -147,7 +147,7 @@ def _describe(event: Mapping[str, Any]) -> tuple[str, str]:
             missing = ", ".join(sorted({*event["lost"]} - {*event["regained"]})) or "none"
             return "healed", f"{', '.join(event['regained'])}; still lost: {missing}"
         case "isolated":
-            return "isolated", f"this node has heard from no member for {event['silent_for']:.1f} s"
+            return "isolated", f"no member has answered this node for {event['silent_for']:.1f} s"
         case "isolation_ended":
             spent = f"{event['isolated_for']:.1f} s"
             return "reached", f"this node hears from others again, after {spent}"

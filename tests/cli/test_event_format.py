@@ -67,7 +67,7 @@ LINES: list[tuple[gossip.Event, str]] = [
     (gossip.StateReceived(b"1234", True), "state      4 bytes with a join"),
     (gossip.PoolJoined(WEB), "met        web-1, the first other member"),
     (gossip.LoopLagged(1.234), "lagged     the event loop was 1.23 s late"),
-    (gossip.Isolated(5.25), "isolated   this node has heard from no member for 5.2 s"),
+    (gossip.Isolated(5.25), "isolated   no member has answered this node for 5.2 s"),
     (gossip.IsolationEnded(60.0), "reached    this node hears from others again, after 60.0 s"),
     (
         gossip.PartitionHealed(("web-1", "web-2"), ("web-1",)),

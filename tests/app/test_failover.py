@@ -101,6 +101,20 @@ async def test_a_client_passes_over_an_owner_that_has_lost_the_store(world):
     assert await owner.count() == (second.name, 3)
 
 
+@gossip.sim.test(seeds=1)
+async def test_results_of_a_function_without_a_dict_do_not_hide_a_store_that_hangs(world):
+    _, owner, second, third = await ranked(world, timeout=2)
+    world.block_store(owner.host)
+    calls = []
+    for _ in range(12):
+        await third.where()
+        calls.append(third.count())
+        await asyncio.sleep(0.1)
+    *_, last = await asyncio.gather(*calls, return_exceptions=True)
+    assert isinstance(last, tuple), last
+    assert last[0] == second.name
+
+
 @pytest.mark.parametrize("store", [URL, None])
 @gossip.sim.test(seeds=1)
 async def test_beside_a_cut_link_the_call_reaches_the_owner_through_another_worker(world, store):
@@ -211,10 +225,10 @@ async def test_a_caller_whose_own_loop_was_blocked_passes_over_nobody(world):
     assert not codes(third)
 
 
-def declare_job(app, worker, *, runs, seconds=0.0, store=URL):
-    worker.settings = {"store": store} if store else {}
+def declare_job(app, worker, *, runs, seconds=0.0, store=URL, grace=30, **settings):
+    worker.settings = {"store": store, **settings} if store else {}
 
-    @app.every(1, failover=True)
+    @app.every(1, failover=True, grace=grace)
     async def tick(slot) -> None:
         runs.append((worker.name, slot.timestamp()))
         await asyncio.sleep(seconds)
@@ -231,6 +245,16 @@ async def test_a_job_goes_on_beside_a_blocked_owner_and_returns_to_it(world):
     await asyncio.sleep(3)
     assert [name for name, _ in runs[-2:]] == [owner.name] * 2
     assert [slot for _, slot in runs] == [*range(int(runs[0][1]), int(time.time()) + 1)]
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_job_whose_grace_is_below_the_probe_timeout_has_failover(world):
+    runs, wan = [], {"probe_timeout": 3, "probe_interval": 5}
+    _, owner, second = await ranked(world, 2, "tick", declare_job, runs=runs, grace=2, **wan)
+    runs.clear()
+    world.block_loop(owner.host, 15)
+    await asyncio.sleep(14)
+    assert {name for name, _ in runs} == {second.name}
 
 
 @gossip.sim.test(seeds=1)

@@ -56,7 +56,7 @@ class Detours:
         response = await self._send_call(
             spec, to, *args, lambda call: self._call.encode((step, key, call))
         )
-        if response.startswith(RETURNED):
+        if response.startswith(RETURNED) and spec.handover is not None:  # so its store works, too
             self._failover.ready_at[to] = self._app.loop.time()
         elif response.startswith(REFUSED):  # perhaps because it has just lost the store
             self._failover.ready_at.pop(to, None)

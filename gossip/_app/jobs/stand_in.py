@@ -38,7 +38,7 @@ class StandIn:
         job, moment = self._job, now()
         last = max(job.slots.reached(moment) or job.since, moment - round(job.spec.grace * 1000))
         slot = job.slots.first_free(job.spec.schedule, last)
-        return (slot - moment) / 1000 + self._failover.patience
+        return (slot - moment) / 1000 + min(self._failover.patience, job.spec.grace / 2)
 
     async def _comes_first(self) -> bool:
         name, key, own = self._job.name, key_bytes(self._job.name), self._app.local.name

@@ -92,6 +92,11 @@ class Handover:
         used = used_by(spec.code) if others else {}
         return [each for each in others if id(each.entries.values) in used]
 
+    def uses_undeclared_dict(self, spec: FunctionSpec) -> bool:
+        """Also one that is only in memory."""
+        used = used_by(spec.code)
+        return any(id(it.entries.values) in used for it in self._all if spec.name not in it.names)
+
     def close(self) -> None:
         for group in self._all:
             group.close()

@@ -49,8 +49,19 @@ class Served(Service):
         self.is_direct |= not (found or self.group.has_dict)
         return found
 
+    @cached_property
+    def _needs_the_owner(self) -> bool:
+        """A stand-in loads only the entry of the function's own `handover` dict."""
+        if found := self._handover.uses_undeclared_dict(self.spec):
+            why = "it uses a dict that is not its `handover` dict"
+            self.group.app.warn(f"runs {self.spec.name} only at the owners of its keys: {why}")
+        return found
+
+    def allows_stand_ins(self) -> bool:
+        return self.group.allows_stand_ins() and not self._needs_the_owner
+
     def may_run(self, key: bytes) -> bool:
-        if self.spec.failover and key in self.group.stand_ins:
+        if self.spec.failover and key in self.group.stand_ins and self.allows_stand_ins():
             return True
         return self.group.may_run(key) or self.group.may_stand_in(self.spec.name, key)
 

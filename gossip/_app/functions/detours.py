@@ -42,13 +42,15 @@ class Detours:
         if not failover.has_option(owner, name):
             return owner, self._send_call
         if not failover.was_just_ready(owner):
+            served = self._executor.served[name]
             others = sorted(failover.ranking(name, key)[1:], key=own.__eq__)
+            others = [each for each in others if each != own or served.allows_stand_ins()]
             try:
                 async with asyncio.timeout(deadline - monotonic()):
                     target = await failover.first_ready([owner, *others]) or owner
             except TimeoutError:
                 raise UnavailableError(f"{name} did not run: {owner} does not answer") from None
-            self._executor.served[name].failovers += target != owner
+            served.failovers += target != owner
         step = _AS_OWNER if target == owner else _STAND_IN if target == own else _PASS_ON
         return target, partial(self._send, step, key)
 
@@ -70,12 +72,13 @@ class Detours:
         is_timely = now < start_by < now + timeout * (1 + limits.WAIT_FRACTION) / 2
         if not is_timely or name not in executor.served or not self._app.serve:
             return await executor.on_call(peer, *call)  # which says why not
-        group, stands_in = executor.served[name].group, False
+        served, stands_in = executor.served[name], False
+        group = served.group
         step = _AS_OWNER if ownership.phase == "draining" else step
         executor.calls += 1  # a stop waits for this call
         try:
             if step == _PASS_ON and (ranking := self._failover.ranking(name, key)):
-                first = group.allows_stand_ins() and await self._failover.first_ready(ranking)
+                first = served.allows_stand_ins() and await self._failover.first_ready(ranking)
                 if (target := first or ranking[0]) != self._app.local.name:
                     step = _AS_OWNER if target == ranking[0] else _STAND_IN
                     return await self._pass_on(target, step, key, call)
@@ -107,8 +110,9 @@ class Detours:
 
     async def _stands_in(self, step: int, name: str, key: bytes, start_by: float) -> bool:
         """An owner also stands in, for a former owner that does not release the key."""
-        failover, group = self._failover, self._executor.served[name].group
-        while not group.may_run(key) and group.allows_stand_ins() and monotonic() < start_by:
+        failover, served = self._failover, self._executor.served[name]
+        group = served.group
+        while not group.may_run(key) and served.allows_stand_ins() and monotonic() < start_by:
             if not group.is_mine(key):
                 return step != _AS_OWNER and failover.has_option(group.owner(key), name)
             if await failover.waits_in_vain(name, key):

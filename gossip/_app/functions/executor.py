@@ -173,7 +173,7 @@ class Executor(Server):
         served: Served = run.served
         try:
             for other in served.undeclared_dicts:
-                await other.load_all(run.start_by, at_once=run.key is None)
+                await other.load_all(run.start_by, run.key)
             call = partial(self._run, run)
             return await served.group.run(run.key, run.argument, run.nested, run.start_by, call)
         except UnavailableError as error:

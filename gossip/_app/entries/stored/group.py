@@ -139,7 +139,7 @@ class StoredGroup(Group):
         call: Callable[[], Awaitable[bytes]],
     ) -> bytes:
         if key is None:
-            await self.load_all(start_by, at_once=True)
+            await self.load_all(start_by, None)
             return await self._outside.run(argument, call)
         if (check := self._check_cache()) is not None:
             await _wait_briefly(check, start_by)
@@ -158,23 +158,26 @@ class StoredGroup(Group):
             self.cache.leave(use)
         return response
 
-    async def load_all(self, start_by: float, *, at_once: bool) -> None:
+    async def load_all(self, start_by: float, key: bytes | None) -> None:
         """Returns when the dict has the entries of this member. Raises UnavailableError.
 
         Args:
-            at_once: also those that their former owners have not released yet.
+            key: that of the call. Without one, it also loads the entries that their former owners
+                have not released yet.
         """
         if (check := self._check_cache()) is not None:
             await _wait_briefly(check, start_by)
         ownership, left = self.ownership, start_by - clock.monotonic()
         try:
             async with asyncio.timeout(left):
-                if at_once:
+                if key is None:
                     # One member that hangs must not stop these calls; a scan replaces its release.
                     await self.app.until(lambda: not ownership.waits, min(1.0, left / 2))
                     if self._has_failover:  # a stand-in may not have named its keys yet
                         self.loader.add_doubt()
-                await self.loader.load(at_once=at_once)
+                elif self._has_failover and self.is_mine(key):
+                    self.loader.add([key])
+                await self.loader.load(at_once=key is None)
                 if self._defaults and self.cache.store.error is None:
                     with suppress(StoreError):  # until then, each member has all defaults
                         await self._settle()

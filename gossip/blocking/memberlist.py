@@ -391,7 +391,8 @@ class Memberlist:
         slow reader never delays the node; see `Subscription`.
 
         Args:
-            *types: event classes, such as `MemberJoined`; omit them for all events.
+            *types: event classes, such as `MemberJoined`; omit them for all events except
+                `StabilityChanged`.
             grace: seconds to delay a `MemberFailed`. If the member returns in that time, neither
                 the failure nor the return is published. 0 publishes both immediately. A crash is
                 never delayed, as the process is gone.

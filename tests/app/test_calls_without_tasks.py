@@ -7,7 +7,6 @@ import gc
 import signal
 import sys
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -23,7 +22,7 @@ from gossip._app.functions.executor import Executor
 from gossip._app.functions.feature import Calls
 from gossip._app.ownership.view import Servers
 from gossip._native.calls import Outgoing
-from tests.support.waiting import SECONDS_MAX, until
+from tests.support.waiting import SECONDS_MAX, stall, until
 
 pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("gossip_isolated")]
 
@@ -217,7 +216,7 @@ def test_a_burst_keeps_its_order(pair):
 
 def test_the_loop_runs_between_threads_that_are_slow_to_start(monkeypatch):
     def slow_start(*args):
-        time.sleep(2 * limits.BATCH_OF_CALLS_SECONDS)  # as while other threads compute
+        stall(2 * limits.BATCH_OF_CALLS_SECONDS)  # as while other threads compute
         starts.append(len(in_this_turn))
         in_this_turn.append(None)
         asyncio.get_running_loop().call_soon(in_this_turn.clear)

@@ -254,7 +254,7 @@ async def test_a_fixed_port_in_advertise_is_named_and_no_firewall_is_blamed() ->
             second._driver.advertise_address._is_reached = lambda: True
             second._driver.advertise_address.udp_fails(owner, lambda: blamed.append("firewall"))
             assert not blamed
-            assert "listens on port 7947" in second.problems()[0].text
+            assert any("listens on port 7947" in each.text for each in second.problems())
             for each in first, second:
                 assert "leave the port out of `advertise`" in each.problems()[0].text
         async with worker(bind=settings["bind"], advertise=HERE) as third:

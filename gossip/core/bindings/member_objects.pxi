@@ -18,19 +18,24 @@ cdef extern from "Python.h":
 
 ctypedef int (*set_slot_fn)(object descriptor, object owner, object value) except -1
 
-cdef object Address, EncodedTags, Member, Status, MEMBER_SLOTS, lru_cache
+cdef object Address, EncodedTags, Member, MEMBER_SLOTS, STATUS_OF_STATE, lru_cache
 from functools import lru_cache
-from gossip.members import MEMBER_SLOTS, Address, EncodedTags, Member, Status
 
-# The status for each state. A member that `accept_member` has refused, or has not yet decided on,
-# counts as alive.
-cdef object _STATUSES = (Status.ALIVE, Status.SUSPECT, Status.FAILED, Status.LEFT, Status.ALIVE,
-                         Status.ALIVE, Status.LEAVING)
-cdef Py_ssize_t member_fields = len(MEMBER_SLOTS)
+cdef Py_ssize_t member_fields = 0
 cdef dict _NO_TAGS = {}
 cdef object new_tuple = getattr(tuple, "__new__")
-cdef object slot_type = type(MEMBER_SLOTS[0])
-cdef set_slot_fn set_slot = <set_slot_fn>PyType_GetSlot(<PyTypeObject*>slot_type, Py_tp_descr_set)
+cdef set_slot_fn set_slot = NULL
+
+
+cdef int import_members() except -1:
+    """At the first use, because `import gossip` must not pay for dataclasses. Threads that get here
+    together store the same objects."""
+    global Address, EncodedTags, Member, MEMBER_SLOTS, STATUS_OF_STATE, member_fields, set_slot
+    from gossip.members import MEMBER_SLOTS, STATUS_OF_STATE, Address, EncodedTags, Member
+    slot_type = type(MEMBER_SLOTS[0])
+    set_slot = <set_slot_fn>PyType_GetSlot(<PyTypeObject*>slot_type, Py_tp_descr_set)
+    member_fields = len(MEMBER_SLOTS)
+    return 0
 
 
 def _meta_and_tags(meta):
@@ -70,14 +75,17 @@ cdef object address_object(ip, port):
 cpdef object member_of(row, bint tagged=False):
     """The collector does not track the result, which is immutable and so in no cycle."""
     cdef Py_ssize_t i
+    if member_fields == 0:
+        import_members()
     name, meta = item_at(row, 0), item_at(row, 3)
     address = address_object(item_at(row, 1), item_at(row, 2))
     tags = _NO_TAGS
     if tagged:
         both = shared_tags(meta)
         meta, tags = item_at(both, 0), item_at(both, 1)
-    values = (name_text(view_of(<bytes?>name)), address, meta, item_at(_STATUSES, item_at(row, 5)),
-              item_at(row, 6), shared_tuple(item_at(row, 4)), item_at(row, 7) / 1e9, tags)
+    values = (name_text(view_of(<bytes?>name)), address, meta,
+              item_at(STATUS_OF_STATE, item_at(row, 5)), item_at(row, 6),
+              shared_tuple(item_at(row, 4)), item_at(row, 7) / 1e9, tags)
     member = PyType_GenericAlloc(<PyTypeObject*>Member, 0)
     for i in range(member_fields):      # from `silent` on, the fields are the row's own items
         set_slot(item_at(MEMBER_SLOTS, i), member, item_at(values if i < 8 else row, i))

@@ -101,6 +101,7 @@ class Joiner:
         enough = asyncio.Event()
 
         def reached(address: Address) -> None:
+            machines.add_seed(address.host)
             if not (joined and machines.is_here(address.host)):
                 enough.set()
 

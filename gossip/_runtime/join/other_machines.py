@@ -56,6 +56,11 @@ class OtherMachines:
             self._problems.note("seeds", "", f"{text}: {'; '.join(errors[:_ERRORS_SHOWN])}")
         return bool(errors)
 
+    def add_seed(self, host: str) -> None:
+        """A seed that has answered may end before the join has its report."""
+        self._seed_hosts |= {host}
+        self.watch(self._seed_hosts)
+
     async def seed_ends_within(self, seconds: float) -> bool:
         """Waits until a member has ended on the machine of a seed, since the last call."""
         with suppress(TimeoutError):

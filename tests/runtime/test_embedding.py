@@ -79,6 +79,7 @@ def test_idle_workers_wake_their_loops_rarely():
     """A starved machine causes beats, so one quiet period of each worker is enough."""
     bind = {"bind": f"{own_loopback()}:7946-7977"}
     allowed = [({}, 1), ({}, 1), ({"state": True}, 1), ({"app": True}, 4)]
+    allowed.append(({"app_stall_timeout": 24}, 2))
     with ExitStack() as stack:
         commands = [(sys.executable, "-c", IDLE_WORKER, json.dumps(bind | it)) for it, _ in allowed]
         workers = [stack.enter_context(running(*each, env=ENVIRONMENT)) for each in commands]

@@ -179,7 +179,9 @@ class Member(Jsonable):
 
 MEMBER_SLOTS = tuple(vars(Member)[each.name] for each in fields(Member))
 """The descriptors of the fields, in their order, through which the core fills a new member."""
-STATUS_OF_STATE = tuple(map(Status, "alive suspect failed left alive alive leaving".split()))
+STATUS_OF_STATE = tuple(
+    map(Status, ("alive", "suspect", "failed", "left", "alive", "alive", "leaving"))
+)
 """For each state of the core. A member that `accept_member` has refused, or has not yet decided on,
 counts as alive."""
 

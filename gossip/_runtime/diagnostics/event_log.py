@@ -70,7 +70,7 @@ class EventLog:
                 self.write(logging.INFO, "answers", now, "%s answers again", member.name)
             case StabilityChanged(member):
                 level = logging.WARNING if member.unstable else logging.INFO
-                text = UNSTABLE if member.unstable else "%s is no longer unstable"
+                text = UNSTABLE if member.unstable else "%s is no longer marked as unstable"
                 self.write(level, "stability", now, text, member.name)
             case MemberSuspected(member, by):
                 text = "%s is suspected by %s"

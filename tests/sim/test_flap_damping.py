@@ -87,7 +87,7 @@ def test_an_overload_makes_hardly_any_member_unstable() -> None:
     pool = formed(200 if WIDE else 40, 1)
     pool.engine.log("unstable")
     processor = Processor(pool, 1)
-    for seconds, time in (5, SPARE), (60 if WIDE else 30, STARVED), (15, SPARE):
+    for seconds, time in (5, SPARE), (60, STARVED) if WIDE else (30, STARVED / 2), (15, SPARE):
         processor.run(seconds, time)
     assert pool.engine.counts()["suspected"] > 0
     assert len(marked(pool)) <= len(pool) // 50

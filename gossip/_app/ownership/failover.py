@@ -17,7 +17,6 @@ from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.messages import Peer
 from gossip._app.ownership.feature import Ownership
-from gossip._store.rows import StoreError
 from gossip.errors import RequestError, TimeoutExpired
 
 
@@ -120,6 +119,8 @@ class Failover:
     async def _on_ready(self, peer: Peer) -> bool:
         store = self._app.store
         if store is not None and store.error is None and store.status()["waiting"]:
+            from gossip._store.rows import StoreError  # only an app with a store pays for it
+
             with suppress(StoreError):  # a store that hangs has no error for some seconds
                 await store.last_deletion()
         return store is None or store.error is None

@@ -66,6 +66,7 @@ cdef enum:
     STRIKES_MAX = 3                  # doublings of the timeout for one member that was silent
     ALARMS_MAX = 5                   # each false alarm doubles the timeout for all members
     SILENCE_CASES_MAX = 8192         # members that are or recently were silent
+    SCORED_MAX = 256                 # members with a score of flap damping; each tick judges all
     SILENCE_NEWS_MAX = 32            # silence announcements in one packet
     BURSTS_SPARE = 6                 # consecutive bursts of announcements sent without delay
     BURSTS_PER_PROBE = 3             # further bursts per probe interval, unless a packet is full

@@ -22,7 +22,10 @@ cdef bint count_flap(swim_t* s, const member_t* row, slice_t accuser) noexcept n
     """Returns whether the member got a point. `accuser` is empty if helpers have confirmed the
     trouble. A lone accuser may be the cause, so it counts only if it is well, and not twice."""
     cdef uint32_t by = find_row(s, accuser) if accuser.len else NONE
-    cdef silence_entry_t* case = silence_entry_of(s, row) if s.settings.flap_damping else NULL
+    cdef bint fits = s.silence.scored < SCORED_MAX or score_of(s, row)
+    cdef silence_entry_t* case = NULL
+    if s.settings.flap_damping and fits:
+        case = silence_entry_of(s, row)
     if case == NULL or s.now_ns < case.flaps.counted_ns + s.settings.probe_interval_ns or (
             by != NONE and (by + 1 == case.flaps.accuser or s.now_ns < s.silence.settled_ns
                             or score_of(s, row_at(s, by)) > SCORE_TRUSTED)):
@@ -30,6 +33,7 @@ cdef bint count_flap(swim_t* s, const member_t* row, slice_t accuser) noexcept n
     if case.flaps.member == NULL:
         case.flaps.member = row.identity
         identity_retain(row.identity)
+        s.silence.scored += 1
     case.flaps.run, case.flaps.accuser, case.flaps.counted_ns = row.run, by + 1, s.now_ns
     case.flaps.score = min(case.flaps.score + POINT, <int64_t>SCORE_CAP)
     return True
@@ -66,6 +70,7 @@ cdef void forget_flaps(swim_t* s, silence_entry_t* case) noexcept nogil:
         set_unstable(s, &case.flaps, False)
         identity_release(s.identities, case.flaps.member)
         memset(&case.flaps, 0, sizeof(flaps_t))
+        s.silence.scored -= 1
 
 
 cdef void judge_flaps(swim_t* s, silence_entry_t* case) noexcept nogil:
@@ -74,7 +79,8 @@ cdef void judge_flaps(swim_t* s, silence_entry_t* case) noexcept nogil:
     cdef flaps_t* flaps = &case.flaps
     cdef uint32_t index = table_find(&s.table, identity_name(flaps.member), case.entry.hash)
     cdef bint up = index != NONE and is_up(row_at(s, index))
-    cdef int64_t mean = max(s.silence.scores - flaps.score - 3 * POINT, 0) // s.table.order_count
+    cdef int64_t members = min(s.table.order_count, <uint32_t>SCORED_MAX)
+    cdef int64_t mean = max(s.silence.scores - flaps.score - 3 * POINT, 0) // members
     cdef int64_t limit = SCORE_UNSTABLE + 3 * mean + s.silence.noise // 10
     cdef bint fits = 3 * (s.silence.unstable + (not flaps.unstable)) <= members_up(s)
     if flaps.score < POINT // 8 or (up and is_other_generation(flaps.run, row_at(s, index).run)):

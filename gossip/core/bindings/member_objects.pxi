@@ -18,9 +18,7 @@ cdef extern from "Python.h":
 
 ctypedef int (*set_slot_fn)(object descriptor, object owner, object value) except -1
 
-cdef object Address, EncodedTags, Member, MEMBER_SLOTS, STATUS_OF_STATE, lru_cache
-from functools import lru_cache
-
+cdef object Address, EncodedTags, Member, MEMBER_SLOTS, STATUS_OF_STATE
 cdef Py_ssize_t member_fields = 0
 cdef dict _NO_TAGS = {}
 cdef object new_tuple = getattr(tuple, "__new__")

@@ -1,13 +1,17 @@
 # tags.pxi: decodes the tags in a member's metadata (Serf §2). gossip/_serf/tags.py encodes them.
 
-cdef object re
+cdef object lru_cache, re
 import re
+from functools import lru_cache
 
 cdef extern from "Python.h":
     str PyUnicode_DecodeUTF8(const char* data, Py_ssize_t size, const char* errors)
 
 # Matches the value of a tag that advertises a Raft engine: its port, its id and its group.
 cdef object match_engine = re.compile(r"\d{1,5} [0-9a-f]{16} ([0-9a-f]{16}|-)").fullmatch
+
+# Members whose values differ still have the same names of tags, and share these strings.
+cdef object shared_name = lru_cache(maxsize=256)(str)
 
 
 cdef inline str name_text(slice_t view):
@@ -59,7 +63,7 @@ cpdef dict decode_tags(meta, bint internal=False):
         if (tag := read_tag_text(&c)) is None or (text := read_tag_text(&c)) is None:
             break
         if is_internal_tag(tag, text) == internal:
-            tags[tag] = text
+            tags[shared_name(tag)] = text
         else:
             tags.pop(tag, None)         # of two values for one tag, the last one counts
     return tags

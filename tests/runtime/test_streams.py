@@ -2,6 +2,7 @@
 
 import asyncio
 import ctypes
+import errno
 import os
 import resource
 import socket
@@ -109,6 +110,16 @@ async def test_without_descriptors_a_dial_fails_and_accepting_resumes_later(monk
                 await a.send("b", b"x", reliable=True)
             stack.close()
             assert await pinging
+
+
+async def test_a_start_without_a_descriptor_for_the_streams_is_a_bind_error(monkeypatch):
+    def refuse(*_, **__):
+        raise OSError(errno.EMFILE, "")
+
+    monkeypatch.setattr("gossip._runtime.drivers.streams.Connections", refuse)
+    with pytest.raises(gossip.BindError, match="node a: too many open files") as raised:
+        await node("a").start()
+    assert raised.value.errno == errno.EMFILE
 
 
 async def test_a_further_listener_serves_streams_until_it_is_stopped():

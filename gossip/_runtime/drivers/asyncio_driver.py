@@ -50,7 +50,7 @@ from gossip._runtime.requests.unanswered import Unanswered
 from gossip._util.text import counted, printable
 from gossip._util.validation import checked_payload, value_errors
 from gossip.config import Config
-from gossip.errors import ClosedError, ForkedError, StateError, WrongLoopError
+from gossip.errors import BindError, ClosedError, ForkedError, StateError, WrongLoopError
 from gossip.events import (
     Event,
     LoopLagged,
@@ -204,7 +204,11 @@ class Driver:
     def _begin(self) -> None:
         self._streams.listen(self.sockets.tcp)
         self.core.start(clock.monotonic_ns(), int(time.time()))
-        self._open_packets()
+        try:
+            self._open_packets()
+        except OSError as error:
+            reason = os.strerror(error.errno or 0).lower()
+            raise BindError(error.errno, f"cannot start node {self.name}: {reason}") from error
 
     def accept_streams(self) -> None:
         """Call this after `share_port`: from now on the packet thread may read any connection."""

@@ -195,6 +195,21 @@ def test_a_call_frees_its_key_if_the_start_of_its_thread_is_interrupted(pair, mo
         pair[0].count.at_owner("key")
 
 
+@pytest.mark.parametrize(
+    ("kind", "error"), [(GeneratorExit, gossip.RemoteError), (Interrupt, gossip.RequestError)]
+)
+def test_asyncio_logs_no_base_exception_of_a_plain_function(pair, caplog, kind, error):
+    @pair[0].function
+    def ends() -> None:
+        raise kind
+
+    with pytest.raises(error):
+        ends.at("owner")
+    wait_until(lambda: is_idle(pair[0]))
+    gc.collect()
+    assert "never retrieved" not in caplog.text
+
+
 def test_a_result_that_exits_while_it_is_encoded_is_a_remote_error(pair):
     @pair[0].function
     def exits() -> Exits:

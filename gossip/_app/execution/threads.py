@@ -141,8 +141,8 @@ class _Worker:
 def _call(work: Callable[[], R]) -> R:
     try:
         return work()
-    except StopIteration as error:  # it cannot be set on a future, which would hang
-        raise RuntimeError("the function raised StopIteration") from error
+    except (StopIteration, GeneratorExit) as error:  # a future cannot pass these to its awaiter
+        raise RuntimeError(f"the function raised {type(error).__name__}") from error
 
 
 def _settle(future: asyncio.Future[Any], value: object, error: BaseException | None) -> None:

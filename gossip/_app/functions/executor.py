@@ -127,7 +127,7 @@ class Executor(Server):
                 response = await (self._run(run) if run.is_direct else self._run_in_group(run))
         except WrongTypeError as error:
             response = self.unreadable(error)
-        except Exception:
+        except BaseException:
             tasks.report_outcome(run.task)
             raise
         finally:

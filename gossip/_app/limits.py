@@ -192,7 +192,7 @@ Otherwise it would be dropped again while it returns, for as long as it is busy.
 READY_ANSWERS: Final = 20
 NO_FAILOVER_SECONDS: Final = 30.0
 """For `failover`: how often in a row a late member must answer in time, and how long a member
-passes over no late one once most members are late."""
+passes over no late one once most members are late. It warns of each at most once in that time."""
 
 REFUSED_SECONDS: Final = 0.05
 """The pause before a refused batch, ask or call is repeated."""

@@ -9,6 +9,7 @@ import pytest
 import gossip
 import gossip.blocking
 import gossip.sim
+from gossip._app import limits
 from gossip._app.ownership.view import Servers
 from gossip._store.model import model_at
 from tests.app.counters import URL, stored
@@ -205,6 +206,27 @@ async def test_an_owner_without_the_option_is_neither_asked_nor_passed_over(worl
 
 
 @gossip.sim.test(seeds=1)
+async def test_an_older_release_that_replaces_a_late_worker_at_once_is_not_asked(world, caplog):
+    is_older = False
+
+    def declare_either(app, worker):
+        declare(app, worker, failover=not is_older)
+
+    pool, owner, second, _ = await ranked(world, key="k1", declare=declare_either)
+    assert owner.name != "w0"  # which has no seed
+    world.block_loop(owner.host, 30)
+    assert await second.count(key="k1") == (second.name, 1)
+    is_older = True
+    pool.kill(owner)
+    await world.restart(owner.host, wait=False)
+    await world.until(lambda: owner.name in pool.workers, step=0.01)
+    del pool.workers[owner.name].node._apps["test"].context._messages["function.ready"]
+    await asyncio.sleep(3)
+    assert "discards a message" not in caplog.text
+    assert not codes(second)
+
+
+@gossip.sim.test(seeds=1)
 async def test_a_newcomer_does_not_wait_for_a_blocked_worker_that_it_has_never_met(world):
     pool = Pool(world, declare)
     old = {each.name: each for each in await pool.add(3)}
@@ -277,6 +299,21 @@ async def test_a_job_goes_on_beside_a_blocked_owner_and_returns_to_it(world):
     await asyncio.sleep(3)
     assert [name for name, _ in runs[-2:]] == [owner.name] * 2
     assert [slot for _, slot in runs] == [*range(int(runs[0][1]), int(time.time()) + 1)]
+
+
+@gossip.sim.test(seeds=1)
+async def test_functions_and_jobs_share_one_warning_about_a_late_worker(world, caplog):
+    def declare_both(app, worker):
+        declare(app, worker)
+        declare_job(app, worker, runs=[])
+
+    _, owner, second = await ranked(world, 2, "tick", declare_both)
+    for outages, pause in (1, 0), (2, limits.NO_FAILOVER_SECONDS):
+        await asyncio.sleep(pause)
+        world.block_loop(owner.host, 4)
+        await second.count(key="tick")
+        await world.until(lambda: codes(second) == ["failover"] * 2, within=3)
+        assert caplog.text.count(f"finds that {owner.name} answers late") == outages
 
 
 @gossip.sim.test(seeds=1)

@@ -74,14 +74,14 @@ class Failover:
         """Asks the member if need be, which takes at most `patience`."""
         if self.was_just_ready(member):
             return True
-        if member not in self._late and self.peer(member):
+        if member not in self._late and (peer := self.peer(member)):
             if member not in self._checks:
-                self._checks[member] = self._app.spawn(self._check(member))
+                self._checks[member] = self._app.spawn(self._check(member, peer))
             await asyncio.wait([self._checks[member]])
         is_off = self._app.loop.time() < self._off_until
         return self.peer(member) is not None and (is_off or member not in self._late)
 
-    async def _check(self, member: str) -> None:
+    async def _check(self, member: str, peer: Peer) -> None:
         app, began = self._app, self._app.loop.time()
         is_ready = await self._ask(member)
         if not is_ready and app.loop.time() > began + 1.5 * self.patience:
@@ -92,16 +92,20 @@ class Failover:
             # If most members are late, the fault is here, in the whole network or in the store.
             if 2 * len(self._late - app.silent) > len(self._ownership.view.active):
                 self._off_until = app.loop.time() + limits.NO_FAILOVER_SECONDS
-            app.warn(f"finds that {member} answers late, or that its store fails")
-            app.spawn(self._watch(member))
+            if began >= app.warned_late_at.get(peer, -inf) + limits.NO_FAILOVER_SECONDS:
+                app.warned_late_at[peer] = began
+                app.warn(f"finds that {member} answers late, or that its store fails")
+            app.spawn(self._watch(member, peer.generation))
 
-    async def _watch(self, member: str) -> None:
+    async def _watch(self, member: str, generation: int) -> None:
         app, where, answers = self._app, f"{self._kind}/{member}", 0
         text = f"passes over {member} for {self._kind}s: it answers late, or its store fails"
         try:
             while answers < limits.READY_ANSWERS and app.loop.time() >= self._off_until:
                 app.note_problem("failover", where, text)
                 await asyncio.sleep(self.patience)
+                if (peer := self.peer(member)) and peer.generation != generation:
+                    break  # the new process may be of a release that does not know the question
                 answers = answers + 1 if await self._ask(member) else 0
                 if member not in self._ownership.view.roles:
                     break

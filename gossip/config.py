@@ -275,7 +275,7 @@ class Config(Value):
     retransmit_mult: Annotated[
         int,
         Count(0, 1000),
-        "a node sends each gossip message this many times, multiplied by ceil(log10(members + 1))",
+        "a node sends each gossip message `retransmit_mult` * ceil(log10(members + 1)) times",
     ] = 4
     suspicion_mult: Annotated[
         int,

@@ -162,8 +162,8 @@ class NodeConfig(Config):
     state_restart_grace: Annotated[
         float,
         Seconds(1, HOUR),
-        "how long after its start the records of the node's previous process stay, so that the "
-        "node can write them again without a gap; 10 s for an agent that follows Kubernetes",
+        "how long the old records of a restarted node stay, so that the node can write them again "
+        "without a gap. An agent that registers Kubernetes Services uses 10 s",
     ] = 1.0
     topics: Annotated[
         bool,

@@ -181,7 +181,7 @@ class AgentConfig:
     log_level: Annotated[
         LogLevel,
         Choice(get_args(LogLevel), also={"trace": "debug", "warn": "warning", "err": "error"}),
-        "the lowest level that is logged on standard error: debug, info, warning or error",
+        "the lowest level that is logged on standard error",
         RELOADS,
     ] = "warning"
     log_format: Annotated[
@@ -191,8 +191,8 @@ class AgentConfig:
     ] = "text"
     log_file: Annotated[
         File,
-        "log to this file instead of standard error, with timestamps and events; SIGHUP reopens "
-        "it, for logrotate",
+        "write the log and the events to this file, with timestamps, instead of to standard "
+        "error. SIGHUP reopens the file, for logrotate",
     ] = None
     serve: Annotated[
         On,
@@ -292,8 +292,8 @@ class AgentConfig:
     ] = ()
     raft: Annotated[
         File,
-        "a folder for a Raft engine. The agents that have one agree on the key/value data of "
-        "`http`, which makes locks possible",
+        "a folder for a Raft engine. Agents with this setting agree on their key-value data by "
+        "majority, which makes locks possible",
     ] = None
     raft_expect: Annotated[
         int,
@@ -323,7 +323,7 @@ class AgentConfig:
         str | None,
         Checked(_cluster_problem, "letters, digits, - and _"),
         "register the Services of a Kubernetes cluster, with this name as a tag; each cluster in "
-        "a pool needs its own",
+        "a pool needs a different name",
     ] = None
     kubernetes_namespaces: Annotated[
         Sequence[str],
@@ -339,7 +339,7 @@ class AgentConfig:
         On, "do not append the namespace to a Service's name, so that equal names are one service"
     ] = False
     kubernetes_routable_pods: Annotated[
-        On, "the pool can reach pods, so register those of ClusterIP and headless Services"
+        On, "register the pods of ClusterIP and headless Services; the pool must reach them"
     ] = False
     kubernetes_node: Annotated[
         str | None,
@@ -349,7 +349,7 @@ class AgentConfig:
     kubernetes_node_addresses: Annotated[
         Sequence[str],
         Checked(_ip_addresses_problem),
-        "the IP addresses of that node for node ports; by default the agent's own",
+        "the IP addresses at which node ports are registered; by default the agent's address",
     ] = ()
     kubernetes_config: Annotated[
         File, "a kubeconfig file, to use instead of the pod's service account"

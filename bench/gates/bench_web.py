@@ -1,4 +1,4 @@
-"""The requests that a uvicorn worker serves with a node and an app inside."""
+"""The requests that a uvicorn worker serves with a node and an app inside, and their p99."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ def test_a_node_costs_a_web_service_few_requests(benchmark: Any, figures: Figure
     os.sched_setaffinity(0, {lab.LOAD_CORE})
     try:
         with web_times.child("--pool", "at rest") as (_, seed):
-            shares = benchmark.pedantic(web_times.compare, [seed, 1], rounds=1)
+            requests, p99 = benchmark.pedantic(web_times.compare, [seed, 1], rounds=1)
     finally:
         os.sched_setaffinity(0, cores)
-    figures.put("web_requests", shares["app"])
+    figures.put("web_requests", requests)
+    figures.put("web_p99", p99)

@@ -182,8 +182,9 @@ def receive(connection: socket.socket) -> None:
         raise RuntimeError(f"the web service answers {answer!r}")
 
 
-def compare(seed: str, rounds: int) -> dict[str, float]:
-    """Prints a line for each kind, and returns its requests as a share of those without a node."""
+def compare(seed: str, rounds: int) -> tuple[float, float]:
+    """Prints a line for each kind. Returns the requests and the p99 of the worker with an app, each
+    as a share of those without a node."""
     times: dict[str, list[float]] = {kind: [] for kind in KINDS}
     busy = dict.fromkeys(KINDS, 0.0)
     order = [*itertools.chain(*itertools.permutations(KINDS))]
@@ -206,14 +207,15 @@ def compare(seed: str, rounds: int) -> dict[str, float]:
     seconds = rounds * order.count("plain") * TURN_SECONDS
     rate = {kind: len(its) / seconds for kind, its in times.items()}
     p99 = {kind: quantiles(its, n=100)[-1] * 1e6 for kind, its in times.items()}
+    usual_p99 = mean((p99["plain"], p99["control"]))
     for kind, title in KINDS.items():
         its = shares[kind]
         print(
             f"  {title:24}{rate[kind]:7,.0f} a second ({mean(its):6.1%}; rounds from "
-            f"{min(its):.1%} to {max(its):.1%}), p99 {p99[kind]:,.0f} us, "
-            f"worker {busy[kind] / seconds:.0%} busy"
+            f"{min(its):.1%} to {max(its):.1%}), p99 {p99[kind]:,.0f} us "
+            f"({p99[kind] / usual_p99:.0%}), worker {busy[kind] / seconds:.0%} busy"
         )
-    return {kind: mean(its) for kind, its in shares.items()}
+    return mean(shares["app"]), p99["app"] / usual_p99
 
 
 def main() -> None:

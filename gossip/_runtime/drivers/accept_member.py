@@ -10,7 +10,7 @@ from _queue import SimpleQueue  # gevent patches `queue.SimpleQueue` to be singl
 from collections.abc import Callable
 
 from gossip._io import gevent_compat, limits
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._util.text import printable
 from gossip.config import AcceptMember
@@ -47,11 +47,7 @@ class Admission:
 
     async def close(self) -> None:
         """Cancels the pending checks."""
-        tasks = list(self._tasks)
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            await asyncio.wait(tasks)
+        await cancel_and_wait(*self._tasks)
 
     async def _check(self, member: Member) -> None:
         allowed = False

@@ -9,6 +9,7 @@ from contextlib import suppress
 
 from gossip._core import Records
 from gossip._io import limits
+from gossip._io.tasks import cancel_and_wait
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._runtime.drivers.layer_interface import DriverInterface
 from gossip.errors import ClosedError
@@ -74,6 +75,4 @@ class StateSync:
             _log.warning(text, driver.name, seconds)
 
     async def stop(self) -> None:
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.wait([self._task])
+        await cancel_and_wait(self._task)

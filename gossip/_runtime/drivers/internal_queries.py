@@ -13,6 +13,7 @@ from typing import Any
 
 from gossip._io import limits
 from gossip._io.files import on_disk, replace_file
+from gossip._io.tasks import cancel_and_wait
 from gossip._io.tcp_probe import probe_tcp
 from gossip._runtime.drivers.layer_interface import DriverInterface
 from gossip._serf import checksum_query, internal_queries, key_queries, name_conflict, why_query
@@ -76,9 +77,7 @@ class InternalQueries:
         if late:
             text = "%s: the keyring file %s was not written: the disk did not answer within %g s"
             _log.error(text, self._layer.name, self._file, limits.DISK_END_SECONDS)
-            for task in late:
-                task.cancel()
-            await asyncio.wait(late)
+            await cancel_and_wait(*late)
 
     async def _change(self, handle: int, name: str, payload: bytes) -> None:
         async with self._changing:

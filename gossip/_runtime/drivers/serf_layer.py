@@ -23,6 +23,7 @@ from gossip._core_events import EVENT_KIND, CoreEvent, MemberlistEvent, packed
 from gossip._io import clock, limits
 from gossip._io.cleanup_steps import close_all
 from gossip._io.env_defaults import store_label
+from gossip._io.tasks import cancel_and_wait
 from gossip._runtime.diagnostics import report_request
 from gossip._runtime.drivers.internal_queries import InternalQueries
 from gossip._runtime.drivers.layer_interface import DriverInterface
@@ -205,18 +206,13 @@ class SerfLayer(Layer[Query]):
             self.coalescer.close,
             *(() if self._running is None else (self._running.wake, self._running.sync.stop)),
             self._asked.end_all,
-            self._stop_rejoining,
+            lambda: cancel_and_wait(self._rejoining),
             self.answers.close,
             *(() if self.snapshot_writer is None else (self.snapshot_writer.close,)),
             *(() if self._file is None else (self._file.close,)),
             *(() if self._stored is None else (self._stored.close,)),
             *(() if self.store is None else (self.store.close,)),
         )
-
-    async def _stop_rejoining(self) -> None:
-        if self._rejoining is not None:
-            self._rejoining.cancel()
-            await asyncio.wait([self._rejoining])
 
     def forked(self) -> None:
         """Called in a forked child: stops writing the parent's files."""

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import Protocol, cast
 
 from gossip._io import clock, fork_safety, limits
-from gossip._io.tasks import spawn
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._io.tcp import stream_options, tune
 from gossip._native.tcp import HAS_POLLER, Connections
 from gossip._native.udp import Endpoint
@@ -205,10 +205,7 @@ class Streams:
         """Closes all connections at once; returns when all is released."""
         if self.connections is not None:
             self.connections.close()
-        for task in self._handovers:
-            task.cancel()
-        if self._handovers:
-            await asyncio.wait(self._handovers)
+        await cancel_and_wait(*self._handovers)
 
 
 class LoopPoller:

@@ -8,7 +8,7 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 import gossip
-from gossip._io.tasks import spawn
+from gossip._io.tasks import in_background
 from gossip._util.server_access_rules import parse_listen_address
 from gossip.agent.component import ANY_PORT, Component, Context
 from gossip.agent.rejoin import rejoin_when_alone
@@ -94,9 +94,8 @@ class GatewayComponent(Component):
         # Other datacenters get DNS responses even if this agent has no DNS listener.
         datacenter, ready = context.config.datacenter, context.ready
         dns = Server(context.catalog, ANY_PORT, datacenter=datacenter, ready=ready)
-        async with run_gateway(context.node, context.servers["http"], dns.answered, forwarder):
-            rejoining = spawn(rejoin_when_alone(forwarder.node))
-            try:
-                yield
-            finally:
-                rejoining.cancel()
+        async with (
+            run_gateway(context.node, context.servers["http"], dns.answered, forwarder),
+            in_background(rejoin_when_alone(forwarder.node)),
+        ):
+            yield

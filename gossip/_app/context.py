@@ -18,7 +18,7 @@ from gossip._app.peers.health import Health
 from gossip._app.peers.loopback import Loopback
 from gossip._app.values.codec import unpack
 from gossip._io.clock import monotonic
-from gossip._io.tasks import forget_outcome, spawn
+from gossip._io.tasks import forget_outcome, hold, spawn
 from gossip._link.channel import announces
 from gossip._util.text import printable
 from gossip.errors import ClosedError, WrongTypeError
@@ -156,10 +156,7 @@ class AppContext:
 
     def spawn(self, work: Coroutine[Any, Any, R]) -> asyncio.Task[R]:
         """Starts a task that is cancelled when the app closes."""
-        task = spawn(work, self.loop)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
+        return hold(self._tasks, spawn(work, self.loop))
 
     def notify(self) -> None:
         """Wakes the tasks that wait for `changed` or in `until`. It is called after each change of

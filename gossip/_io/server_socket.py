@@ -15,7 +15,7 @@ from typing import Final, cast
 
 from gossip._io import limits
 from gossip._io.accept_loop import Listener
-from gossip._io.tasks import spawn
+from gossip._io.tasks import hold, spawn
 from gossip.errors import BindError
 from gossip.members import Address
 
@@ -99,9 +99,7 @@ class ServerSocket:
             else:
                 self.warn("%d clients are connected: further ones are closed", count)
             return
-        task = spawn(self._handshake(client))
-        self._handshakes.add(task)
-        task.add_done_callback(self._handshakes.discard)
+        hold(self._handshakes, spawn(self._handshake(client)))
 
     def is_full(self) -> bool:
         """Whether the connection limit is reached."""

@@ -37,9 +37,7 @@ class Tasks:
 
     def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Runs a coroutine until it ends, or until `close`."""
-        task = _create_task(self._loop, work)
-        self._running.add(task)
-        task.add_done_callback(self._running.discard)
+        task = hold(self._running, _create_task(self._loop, work))
         task.add_done_callback(partial(_report, self))
         return task
 
@@ -63,6 +61,13 @@ def spawn(
     """
     task = _create_task(loop or asyncio.get_running_loop(), work)
     task.add_done_callback(_report_unowned)
+    return task
+
+
+def hold(tasks: set[asyncio.Task[Any]], task: asyncio.Task[T]) -> asyncio.Task[T]:
+    """Keeps `task` in `tasks` until it is done, and returns it."""
+    tasks.add(task)
+    task.add_done_callback(tasks.discard)
     return task
 
 

@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from gossip._io import clock
+from gossip._io.tasks import hold
 from gossip._link import frames, limits
 from gossip._link.ack_monitor import AckMonitor
 from gossip._link.connection import Connection
@@ -134,9 +135,7 @@ class Dialer:
         return connection
 
     def _start(self, work: Coroutine[Any, Any, None]) -> None:
-        task = self.context.copy().run(self.driver.tasks.start, work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        hold(self._tasks, self.context.copy().run(self.driver.tasks.start, work))
 
     async def _run(
         self, connection: Connection, who: str, begin: Callable[[], Awaitable[None]]

@@ -11,7 +11,7 @@ from ipaddress import ip_address
 from typing import Any, Self
 
 from gossip._io.server_socket import ServerSocket, streams
-from gossip._io.tasks import spawn
+from gossip._io.tasks import hold, spawn
 from gossip._util.closing_mixin import Starting
 from gossip._util.server_access_rules import cross_site_error, parse_listen_address
 
@@ -46,9 +46,7 @@ class Server(Starting):
             task.cancel()
 
     def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        task = spawn(self._serve(reader, writer))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        hold(self._tasks, spawn(self._serve(reader, writer)))
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serves one request. A malformed one gets no response."""

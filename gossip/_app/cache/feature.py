@@ -36,6 +36,7 @@ from gossip._app.metrics import Description, Histogram, Metrics
 from gossip._app.ownership.feature import Ownership
 from gossip._io import fork_safety
 from gossip._io.clock import until_tick
+from gossip._io.tasks import hold
 from gossip._util.text import printable
 from gossip.errors import ArgumentError, ClosedError, GossipError, RequestError, TimeoutExpired
 
@@ -145,9 +146,7 @@ class Caches(Feature[CacheSpec]):
         the change that it announces is committed by then."""
         self.app.node._require_running_loop()
         self._on_drop(self.app.local, spec.name, key, False)
-        task = self.app.spawn(self._deliver(spec, key))
-        self._drops.add(task)
-        task.add_done_callback(self._drops.discard)
+        task = hold(self._drops, self.app.spawn(self._deliver(spec, key)))
         try:
             await asyncio.wait([task])
         except asyncio.CancelledError:

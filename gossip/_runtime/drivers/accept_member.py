@@ -10,7 +10,7 @@ from _queue import SimpleQueue  # gevent patches `queue.SimpleQueue` to be singl
 from collections.abc import Callable
 
 from gossip._io import gevent_compat, limits
-from gossip._io.tasks import cancel_and_wait, spawn
+from gossip._io.tasks import cancel_and_wait, hold, spawn
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._util.text import printable
 from gossip.config import AcceptMember
@@ -41,9 +41,7 @@ class Admission:
     def submit(self, member: Member) -> None:
         """Starts the check and returns. The `answer` callback gets the verdict later, on the
         loop."""
-        task = spawn(self._check(member), self._loop)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        hold(self._tasks, spawn(self._check(member), self._loop))
 
     async def close(self) -> None:
         """Cancels the pending checks."""

@@ -6,14 +6,14 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Coroutine, Iterable
+from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from gossip._io import limits
 from gossip._io.files import on_disk, replace_file
-from gossip._io.tasks import cancel_and_wait
+from gossip._io.tasks import cancel_and_wait, hold
 from gossip._io.tcp_probe import probe_tcp
 from gossip._runtime.drivers.layer_interface import DriverInterface
 from gossip._serf import checksum_query, internal_queries, key_queries, name_conflict, why_query
@@ -46,7 +46,7 @@ class InternalQueries:
     def answer(self, handle: int, ltime: int, number: int, name: str, payload: bytes) -> None:
         """Responds now or from a task. Unknown queries get no response."""
         if name == why_query.QUERY and len(self._tasks) < limits.TCP_PROBES_MAX:
-            self._spawn(self._respond_to_why(handle, payload))
+            hold(self._tasks, self._driver.tasks.start(self._respond_to_why(handle, payload)))
             return
         wants_checksum = name == checksum_query.QUERY and payload == checksum_query.PREFIX
         if wants_checksum and self._state is not None:
@@ -56,7 +56,7 @@ class InternalQueries:
             name in internal_queries.KEYRING_CHANGES
             and len(self._tasks) < limits.KEY_CHANGES_WAITING
         ):
-            self._spawn(self._change(handle, name, payload))
+            hold(self._tasks, self._driver.tasks.start(self._change(handle, name, payload)))
             return
         answer = self._responder.respond(ltime, number, name, payload)
         if answer is None and name == name_conflict.QUERY:
@@ -117,8 +117,3 @@ class InternalQueries:
     def _respond(self, handle: int, payload: bytes) -> None:
         if not self._driver.closed:
             self._layer.respond_internal(handle, payload)
-
-    def _spawn(self, change: Coroutine[None, None, None]) -> None:
-        task = self._driver.tasks.start(change)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)

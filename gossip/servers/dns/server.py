@@ -12,7 +12,7 @@ from typing import Any, Self, TypeAlias
 
 import gossip
 from gossip._io.server_socket import ServerSocket, bind_error, streams
-from gossip._io.tasks import cancel_and_wait, spawn
+from gossip._io.tasks import cancel_and_wait, hold, spawn
 from gossip._native.dns import key_of
 from gossip._util.closing_mixin import Starting
 from gossip._util.server_access_rules import parse_listen_address
@@ -297,16 +297,12 @@ class Server(Starting):
             reply = self._without_forwarding(packet, udp=True) or reply
             datagrams.sendto(self._count(reply), client)
             return
-        task = spawn(send())
-        self._forwarded.add(task)
-        task.add_done_callback(self._forwarded.discard)
+        hold(self._forwarded, spawn(send()))
 
     # Connections.
 
     def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        task = spawn(self._serve(reader, writer))
-        self._connections.add(task)
-        task.add_done_callback(self._connections.discard)
+        hold(self._connections, spawn(self._serve(reader, writer)))
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serves length-prefixed queries on a TCP connection, one at a time."""

@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import Generic, TypeVar
 
 from gossip._io.gevent_compat import held_lock
+from gossip._io.timeouts import wait_at_most
 from gossip.errors import ClosedError
 
 T = TypeVar("T")
@@ -104,9 +105,7 @@ class LoopCall(Generic[T]):
             self.submit(self.begin, work)
             while not self.done:
                 self._require_loop()
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(_RECHECK_SECONDS):
-                        await done.wait()
+                await wait_at_most(_RECHECK_SECONDS, done.wait())
             return self.outcome()
         finally:
             self.cancel()

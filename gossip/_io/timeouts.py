@@ -36,8 +36,10 @@ async def stall_tolerant_timeout(seconds: float | None) -> AsyncIterator[None]:
             timer.cancel()
 
 
-async def wait_at_most(seconds: float, work: Awaitable[object]) -> None:
+async def wait_at_most(
+    seconds: float | None, work: Awaitable[object], *, stall_tolerant: bool = False
+) -> None:
     """Awaits `work`, and cancels it without an error after `seconds`."""
     with suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
+        async with (stall_tolerant_timeout if stall_tolerant else asyncio.timeout)(seconds):
             await work

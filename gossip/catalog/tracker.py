@@ -11,12 +11,12 @@ import asyncio
 import logging
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterable, Iterator
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
 import gossip
 from gossip._io.tasks import spawn
+from gossip._io.timeouts import wait_at_most
 from gossip._util.cache import VersionedCache
 from gossip._util.text import printable
 from gossip.catalog.deferred_failures import DeferredFailures
@@ -148,9 +148,7 @@ class CatalogTracker:
         seconds, or when the node is closed, it returns the current index.
         """
         catalog = self._current() if topic[0] == "service" else self.look()
-        with suppress(TimeoutError):
-            async with asyncio.timeout(timeout):
-                await self._until_changed(catalog, topic, since)
+        await wait_at_most(timeout, self._until_changed(catalog, topic, since))
         return catalog.index_of(topic)
 
     async def _until_changed(self, catalog: Catalog, topic: Topic, since: int) -> None:

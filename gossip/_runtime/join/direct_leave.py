@@ -12,13 +12,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from gossip._core_events import packed
 from gossip._io import limits
-from gossip._io.timeouts import stall_tolerant_timeout
+from gossip._io.timeouts import wait_at_most
 from gossip._runtime.drivers.asyncio_driver import Driver
 from gossip._runtime.drivers.serf_layer import SerfLayer
 from gossip.members import Member, Status, encode_name
@@ -34,9 +33,7 @@ class Leave:
     async def by_gossip(self) -> None:
         """Runs Serf's full leave, then notifies each member, because the gossip may be lost."""
         await self._driver.submit(self._serf.leave)
-        with suppress(TimeoutError):
-            async with stall_tolerant_timeout(limits.DIRECT_LEAVE_SECONDS):
-                await self._notify_all()
+        await wait_at_most(limits.DIRECT_LEAVE_SECONDS, self._notify_all(), stall_tolerant=True)
 
     async def quickly(self) -> None:
         """Returns as soon as all members know of the leave; never slower than `by_gossip`."""
@@ -79,11 +76,10 @@ class Leave:
         first learns of from a response are notified too."""
         self._notify(self._others() or ())
         if calls := self._notify(self._serf.just_left()):
-            with suppress(TimeoutError):
-                async with stall_tolerant_timeout(
-                    limits.DIRECT_LEAVE_SECONDS
-                ):  # with a timeout: the machines of members that left may be gone
-                    await asyncio.wait(calls)
+            # With a timeout: the machines of members that left may be gone.
+            await wait_at_most(
+                limits.DIRECT_LEAVE_SECONDS, asyncio.wait(calls), stall_tolerant=True
+            )
         while calls := self._notify(self._others() or ()):
             await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
         others = self._others()

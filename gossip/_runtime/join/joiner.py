@@ -7,7 +7,6 @@ import logging
 import math
 import random
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
 from typing import Protocol
 
 from gossip._core_events import error_name
@@ -15,7 +14,7 @@ from gossip._io import limits
 from gossip._io.seed_functions import call_for_seeds, seed_label, static_seeds
 from gossip._io.seed_resolver import Seed, SeedError, parse_seed, resolve
 from gossip._io.tasks import spawn
-from gossip._io.timeouts import stall_tolerant_timeout
+from gossip._io.timeouts import wait_at_most
 from gossip._runtime.diagnostics.config_mismatch import remedy, with_remedy
 from gossip._runtime.join.other_machines import OtherMachines
 from gossip.config import SeedFunction
@@ -108,9 +107,8 @@ class Joiner:
         attempt = asyncio.create_task(self.attempt(seeds, None, reached))
         attempt.add_done_callback(lambda _: enough.set())
         try:
-            with suppress(TimeoutError):
-                async with stall_tolerant_timeout(limits.LOCAL_JOIN_SECONDS if joined else None):
-                    await enough.wait()
+            seconds = limits.LOCAL_JOIN_SECONDS if joined else None
+            await wait_at_most(seconds, enough.wait(), stall_tolerant=True)
         except asyncio.CancelledError:
             attempt.cancel()
             await asyncio.wait([attempt])
@@ -160,9 +158,7 @@ class Joiner:
         tasks = [asyncio.ensure_future(self._dial_seed(each)) for each in progress]
         try:
             if tasks:
-                with suppress(TimeoutError):
-                    async with stall_tolerant_timeout(timeout):
-                        await asyncio.wait(tasks)
+                await wait_at_most(timeout, asyncio.wait(tasks), stall_tolerant=True)
         finally:
             for task in tasks:
                 task.cancel()

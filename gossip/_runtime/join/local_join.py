@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Any
 
 from gossip._io import fork_safety, limits
-from gossip._io.timeouts import stall_tolerant_timeout
+from gossip._io.timeouts import wait_at_most
 from gossip._runtime.drivers.asyncio_driver import Driver
 from gossip._runtime.drivers.local_node_finder import Machine
 from gossip._runtime.join.joiner import Joiner
@@ -103,9 +103,8 @@ class LocalJoin:
         A leave takes only milliseconds. Without this, a worker could close before it has read the
         dial of its successor, which may have no other way to learn of the other machines.
         """
-        with suppress(TimeoutError):
-            async with stall_tolerant_timeout(limits.LOCAL_JOIN_SECONDS):
-                await asyncio.gather(*map(self._inform, self._strangers()))
+        informing = asyncio.gather(*map(self._inform, self._strangers()))
+        await wait_at_most(limits.LOCAL_JOIN_SECONDS, informing, stall_tolerant=True)
 
     async def _inform(self, address: Address) -> None:
         while not await self._joiner.redial(address) and address in self._strangers():

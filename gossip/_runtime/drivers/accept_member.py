@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import inspect
 import logging
 from _queue import SimpleQueue  # gevent patches `queue.SimpleQueue` to be single-threaded
 from collections.abc import Callable
+from functools import partial
 
 from gossip._io import gevent_compat, limits
 from gossip._io.tasks import cancel_and_wait, hold, spawn
+from gossip._io.thread_pool import run_and_resolve
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._util.text import printable
 from gossip.config import AcceptMember
@@ -82,7 +83,7 @@ class ThreadedAdmission(Admission):
     ) -> None:
         super().__init__(loop, accept_member, answer)
         self._lock = asyncio.Lock()
-        self._checks: SimpleQueue[_Check | None] | None = None
+        self._checks: SimpleQueue[Callable[[], None] | None] | None = None
 
     async def close(self) -> None:
         await super().close()
@@ -92,20 +93,20 @@ class ThreadedAdmission(Admission):
         if inspect.iscoroutinefunction(self._accept_member):
             return await super()._decide(member)
         async with self._lock:
-            check = _Check(member, self._loop)
+            verdict: asyncio.Future[bool] = self._loop.create_future()
+            check = partial(_accepts, self._accept_member, member)
             try:
                 async with stall_tolerant_timeout(limits.ADMISSION_SECONDS):
-                    self._enqueue(check)
-                    return await check.verdict
+                    self._enqueue(partial(run_and_resolve, self._loop, check, verdict))
+                    return await verdict
             except TimeoutError:
                 self._release_thread()
                 raise
 
-    def _enqueue(self, check: _Check) -> None:
+    def _enqueue(self, check: Callable[[], None]) -> None:
         if self._checks is None:
             self._checks = SimpleQueue()
-            name = "gossip accept_member"
-            gevent_compat.real_thread(name, _run_checks, self._checks, self._accept_member).start()
+            gevent_compat.real_thread("gossip accept_member", _run_checks, self._checks).start()
         self._checks.put(check)
 
     def _release_thread(self) -> None:
@@ -115,31 +116,16 @@ class ThreadedAdmission(Admission):
             self._checks = None
 
 
-class _Check:
-    """A pending member and the future of its verdict. A late verdict is ignored."""
-
-    def __init__(self, member: Member, loop: asyncio.AbstractEventLoop) -> None:
-        self.member = member
-        self.verdict: asyncio.Future[bool] = loop.create_future()
-        self._loop = loop
-
-    def settle(self, allowed: bool, error: Exception | None) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop has ended
-            self._loop.call_soon_threadsafe(self._settle, allowed, error)
-
-    def _settle(self, allowed: bool, error: Exception | None) -> None:
-        if self.verdict.done():
-            return
-        if error is None:
-            self.verdict.set_result(allowed)
-        else:
-            self.verdict.set_exception(error)
-
-
-def _run_checks(checks: SimpleQueue[_Check | None], accept_member: AcceptMember) -> None:
-    """Thread body: runs the callback for each queued check, until it gets None."""
+def _run_checks(checks: SimpleQueue[Callable[[], None] | None]) -> None:
+    """Thread body: runs each queued check, until it gets None."""
     while (check := checks.get()) is not None:
-        try:
-            check.settle(bool(accept_member(check.member)), None)
-        except Exception as error:
-            check.settle(False, error)
+        check()
+
+
+def _accepts(accept_member: AcceptMember, member: Member) -> bool:
+    try:
+        return bool(accept_member(member))
+    except Exception:
+        raise
+    except BaseException as error:  # in the waiting task, SystemExit would end the node's loop
+        raise RuntimeError(repr(error)) from error

@@ -51,7 +51,7 @@ from gossip.config import (
     Seeds,
     Tuning,
 )
-from gossip.errors import ClosedError, ConfigError, StateError, TimeoutExpired
+from gossip.errors import ClosedError, ConfigError, TimeoutExpired
 from gossip.events import Event, EventsLost, MembersSnapshot
 from gossip.evidence import Evidence, Problem
 from gossip.keyring import Keyring
@@ -98,18 +98,11 @@ class Subscription(Generic[E]):
         return self
 
     def __next__(self) -> E | MembersSnapshot | EventsLost:
-        event = self._pipe.get(self._timeout)
-        if event is None:
-            raise StopIteration
-        return event
+        return self._pipe.next(self._timeout)
 
     def get(self, *, timeout: float | None = None) -> E | MembersSnapshot | EventsLost:
-        event = self._pipe.get(timeout)
-        if event is not None:
-            return event
-        if self._pipe.exhausted:
-            raise StateError("the subscription has ended: it, or its node, was closed")
-        raise TimeoutExpired(f"no event came within {timeout} s")
+        ended = "the subscription has ended: it, or its node, was closed"
+        return self._pipe.get(timeout, ended, "no event came")
 
     @property
     def closed(self) -> bool:

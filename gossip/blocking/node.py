@@ -69,10 +69,7 @@ class Query:
         return self
 
     def __next__(self) -> QueryAck | QueryResponse:
-        answer = self._pipe.get(None)
-        if answer is None:
-            raise StopIteration
-        return answer
+        return self._pipe.next(None)
 
     def responses(self, *, timeout: float | None = None) -> dict[str, bytes]:
         self._wait_for_the_end(timeout)

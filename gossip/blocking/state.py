@@ -8,7 +8,6 @@ from gossip._runtime.handles.sync_iterator import SyncIterator
 from gossip._serf.record_maps import OwnRecords, SharedRecords, Writable
 from gossip._util.docstrings import documented_by
 from gossip.blocking.memberlist import Memberlist
-from gossip.errors import StateError, TimeoutExpired
 from gossip.records import Change
 
 
@@ -36,18 +35,11 @@ class Watch:
         return self
 
     def __next__(self) -> Change:
-        change = self._pipe.get(self._timeout)
-        if change is None:
-            raise StopIteration
-        return change
+        return self._pipe.next(self._timeout)
 
     def get(self, *, timeout: float | None = None) -> Change:
-        change = self._pipe.get(timeout)
-        if change is not None:
-            return change
-        if self._pipe.exhausted:
-            raise StateError("the watch has ended: it, or its node, was closed")
-        raise TimeoutExpired(f"nothing changed within {timeout} s")
+        ended = "the watch has ended: it, or its node, was closed"
+        return self._pipe.get(timeout, ended, "nothing changed")
 
     def close(self) -> None:
         self._pipe.portal.call_soon(self._source.close)

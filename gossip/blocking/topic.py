@@ -17,7 +17,7 @@ from gossip._topics import topic
 from gossip._topics.topic import TopicMessage
 from gossip._util.docstrings import documented_by
 from gossip.blocking.memberlist import Memberlist
-from gossip.errors import ClosedError, StateError, TimeoutExpired
+from gossip.errors import ClosedError, StateError
 
 
 async def _call_in_thread(on_gap: Callable[[], object]) -> None:
@@ -78,19 +78,11 @@ class Topic:
         return self
 
     def __next__(self) -> TopicMessage:
-        message = self._listening().get(None)
-        if message is None:
-            raise StopIteration
-        return message
+        return self._listening().next(None)
 
     def get(self, *, timeout: float | None = None) -> TopicMessage:
-        pipe = self._listening()
-        message = pipe.get(timeout)
-        if message is not None:
-            return message
-        if pipe.exhausted:
-            raise StateError("the topic has ended: its block is over, or its node closed")
-        raise TimeoutExpired(f"no message came within {timeout} s")
+        ended = "the topic has ended: its block is over, or its node closed"
+        return self._listening().get(timeout, ended, "no message came")
 
     def _listening(self) -> SyncIterator[TopicMessage]:
         if self._pipe is None:

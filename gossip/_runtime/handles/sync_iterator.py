@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar, cast
 from gossip._io import clock, limits
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._runtime.drivers.loop_thread import Portal
-from gossip.errors import ClosedError
+from gossip.errors import ClosedError, StateError, TimeoutExpired
 
 T = TypeVar("T")
 
@@ -35,8 +35,17 @@ class SyncIterator(Generic[T]):
         """Whether the source has ended and all items were read."""
         return self._source_ended and not self._ready
 
-    def get(self, timeout: float | None) -> T | None:
-        """Returns the next item; None on timeout or at the end, which `exhausted` tells apart."""
+    def get(self, timeout: float | None, ended: str, timed_out: str) -> T:
+        """Like `next`, but raises an error with one of the two messages."""
+        try:
+            return self.next(timeout)
+        except StopIteration:
+            if self.exhausted:
+                raise StateError(ended) from None
+            raise TimeoutExpired(f"{timed_out} within {timeout} s") from None
+
+    def next(self, timeout: float | None) -> T:
+        """Returns the next item. Raises StopIteration on timeout, or at the end."""
         ends = None if timeout is None else clock.monotonic() + timeout
         while True:
             self.portal.check_process()
@@ -44,10 +53,10 @@ class SyncIterator(Generic[T]):
                 return self._ready.popleft()
             except IndexError:
                 if self._source_ended:
-                    return None
+                    raise StopIteration from None
             left = None if ends is None else ends - clock.monotonic()
             if not self._fetch(left):
-                return None
+                raise StopIteration
 
     def _fetch(self, seconds: float | None) -> bool:
         """Waits until something is ready or the source has ended; False on timeout."""

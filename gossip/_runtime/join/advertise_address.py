@@ -7,34 +7,16 @@ import ipaddress
 import logging
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
-from gossip._core import Swim
 from gossip._core_events import ROW_INCARNATION, packed
 from gossip._io import addresses, clock, limits
-from gossip._runtime.diagnostics.event_log import EventLog
-from gossip._runtime.diagnostics.problems import Problems
+from gossip._runtime.drivers.layer_interface import DriverInterface
 from gossip.config import Config
 from gossip.events import Event, MemberJoined, MemberRefuted
 from gossip.members import Address, Member, encode_name
 
 _OMIT_THE_PORT = "leave the port out of `advertise`, so that each worker advertises its own"
-
-
-class Node(Protocol):
-    """The part of a driver that `AdvertiseAddress` uses."""
-
-    name: str
-    loop: asyncio.AbstractEventLoop
-    address: Address
-    core: Swim
-    reporter: EventLog
-    problems: Problems
-
-    @property
-    def closed(self) -> bool: ...
-    def pump(self) -> None: ...
-    def submit(self, request: Callable[[int], int]) -> asyncio.Future[Any]: ...
 
 
 class AdvertiseAddress:
@@ -47,7 +29,7 @@ class AdvertiseAddress:
     setting.
     """
 
-    def __init__(self, node: Node, config: Config, bound: Address) -> None:
+    def __init__(self, node: DriverInterface, config: Config, bound: Address) -> None:
         self._node = node
         self._bound = bound
         self._port = config.bind_address.port

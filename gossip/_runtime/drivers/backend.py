@@ -7,14 +7,13 @@ A node reaches the outside in three ways, and a platform decides each of them:
 * Sleeps, file I/O and DNS lookups go through the event loop. The virtual loop runs blocking calls
   inline (`thread_pool.py`), and `gossip._virtual` patches the clocks of the `time` module.
 
-`SystemPlatform` is the real implementation. The virtual one is the event loop of `gossip._virtual`,
-so nothing in this package imports the simulator.
+`Platform` is the real implementation. The virtual one is the event loop of `gossip._virtual`, so
+nothing in this package imports the simulator.
 """
 
 from __future__ import annotations
 
 import asyncio
-from abc import ABC, abstractmethod
 from typing import Any, NamedTuple
 
 from gossip._runtime.drivers.local_node_finder import Machine
@@ -30,28 +29,17 @@ class NodeSetup(NamedTuple):
     machine: Machine
 
 
-class Platform(ABC):
-    """The environment in which nodes run."""
+class Platform:
+    """The environment in which nodes run: by default real sockets, clocks and threads."""
 
-    @abstractmethod
     def set_up(self, config: Config, make_driver: MakeDriver) -> NodeSetup:
         """Called when a node starts. The platform may replace its configuration and its driver."""
+        return NodeSetup(config, make_driver, Machine(config))
 
-    @abstractmethod
     def started(self, node: Any) -> None:
         """Called with the `Memberlist` or `Node` when its `start` has succeeded."""
 
 
-class SystemPlatform(Platform):
-    """The operating system: real sockets, clocks and threads."""
-
-    def set_up(self, config: Config, make_driver: MakeDriver) -> NodeSetup:
-        return NodeSetup(config, make_driver, Machine(config))
-
-    def started(self, node: Any) -> None:
-        pass
-
-
 def platform_of(loop: asyncio.AbstractEventLoop) -> Platform:
     """Returns the platform for nodes on this event loop."""
-    return loop if isinstance(loop, Platform) else SystemPlatform()
+    return loop if isinstance(loop, Platform) else Platform()

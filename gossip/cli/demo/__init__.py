@@ -15,7 +15,7 @@ from gossip.cli._signals import on_signal
 from gossip.cli.demo.live import LiveTable
 from gossip.cli.demo.record import Record
 from gossip.cli.demo.scenario import Scenario
-from gossip.cli.demo.view import JsonLines, Lines, View
+from gossip.cli.demo.view import JsonLines, Lines
 
 REFRESH_SECONDS = 0.05
 STEP_SECONDS_MIN = 1.0
@@ -58,7 +58,7 @@ async def run_demo(nodes: int, as_json: bool) -> int:
     console = Console(highlight=False)
     live = console.is_terminal and not console.is_dumb_terminal and not as_json
     scenario = Scenario(nodes, show, step_min=STEP_SECONDS_MIN if live else 0.0)
-    view: View = JsonLines() if as_json else Lines()
+    view: Lines | LiveTable = JsonLines() if as_json else Lines()
     if live:
         view = LiveTable(scenario, console)
     with view:
@@ -75,7 +75,7 @@ async def run_demo(nodes: int, as_json: bool) -> int:
             await scenario.close()
 
 
-async def draw(view: View) -> None:
+async def draw(view: Lines | LiveTable) -> None:
     while True:
         view.refresh()
         await asyncio.sleep(REFRESH_SECONDS)

@@ -114,7 +114,7 @@ class Scenario:
             async with asyncio.timeout(limit):
                 outcome = await step.run()
         except TimeoutError:
-            late = self._lagging()
+            late = lagging(self.cluster.up(), self.knows)
             reason = f"not within {limit:.1f} s"
             self._fail_step(reason + (f": waited for {names(late)}" if late else ""), late)
             return False
@@ -137,9 +137,6 @@ class Scenario:
 
     def interrupted(self) -> None:
         self._emit(Kind.INTERRUPTED, f"interrupted in step {self._step!r}")
-
-    def _lagging(self) -> list[DemoNode]:
-        return lagging(self.cluster.up(), self.knows)
 
     async def _wait_for_all(self, retry: Callable[[list[DemoNode]], Awaitable[None]]) -> None:
         """Waits until the update has reached all nodes. Calls `retry` with the nodes that gossip

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Protocol, Self
+from typing import Self
 
 import click
 
@@ -22,17 +22,9 @@ with gossip.blocking.Node("web-1", handle_signals=True) as node:
 GUIDE = "docs/guide.md"
 
 
-class View(Protocol):
-    """Displays records inside a `with` block. `refresh` redraws between records."""
-
-    def __enter__(self) -> Self: ...
-    def __exit__(self, *_: object) -> None: ...
-    def show(self, record: Record) -> None: ...
-    def refresh(self) -> None: ...
-
-
 class Lines:
-    """Prints plain ASCII lines as the records arrive."""
+    """Prints plain ASCII lines as the records arrive. Like every view, it is used in a `with`
+    block, and `refresh` is called between records."""
 
     def __enter__(self) -> Self:
         return self

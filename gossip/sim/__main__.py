@@ -30,7 +30,7 @@ def swarm_command(seeds: int, first: int, seconds: int, jobs: int) -> None:
     agree at the end."""
     run = partial(swarm.run, seconds=seconds)
     try:
-        reports = list(_parallel.parallel_map(run, range(first, first + seeds), jobs))
+        reports = _parallel.parallel_map(run, range(first, first + seeds), jobs)
     except swarm.Violation as violation:
         click.echo(str(violation), err=True)
         sys.exit(1)

@@ -31,15 +31,14 @@ class Effort:
 
 def parallel_map(
     function: Callable[[Task], Result], tasks: Iterable[Task], jobs: int
-) -> Iterator[Result]:
+) -> list[Result]:
     """Runs `function` on every task, in `jobs` processes. If `jobs` is 1, it runs in this
     process."""
     if jobs <= 1:
-        yield from map(function, tasks)
-        return
+        return list(map(function, tasks))
     listed: list[Any] = list(tasks)
     with ProcessPoolExecutor(jobs) as executor:
-        yield from executor.map(function, listed, chunksize=max(1, len(listed) // (jobs * 32)))
+        return list(executor.map(function, listed, chunksize=max(1, len(listed) // (jobs * 32))))
 
 
 def map_as_completed(

@@ -188,7 +188,7 @@ def add_link_faults(result: Result, size: int, length_s: int, runs: int, jobs: i
     lines = {}
     for name, trouble in troubles.items():
         tasks = [(size, seed, trouble, length_s) for seed in range(1, runs + 1)]
-        done = list(_parallel.parallel_map(run_with_fault, tasks, jobs))
+        done = _parallel.parallel_map(run_with_fault, tasks, jobs)
         rows.append(
             [name, runs, fmean(each.turns for each in done),
              100 * fmean(max(each.gone) for each in done),

@@ -199,7 +199,7 @@ def run(quick: bool, jobs: int) -> Result:
             if case.only and size not in case.only:
                 continue
             tasks = [(size, case, seed) for seed in range(1, runs + 1)]
-            done = list(_parallel.parallel_map(spread, tasks, 1 if size >= LARGE else jobs))
+            done = _parallel.parallel_map(spread, tasks, 1 if size >= LARGE else jobs)
             rows.append([size, case.loss_in_words, f"{case.failed:.0%}", runs,
                          *cells(size, case, done)])  # fmt: skip
             judge(result, size, case, done)

@@ -144,8 +144,8 @@ def run(quick: bool, jobs: int) -> Result:
 def add_detection(result: Result, sizes: Mapping[int, int], jobs: int) -> None:
     rows = []
     for size, kills in sizes.items():
-        found = list(
-            _parallel.parallel_map(detection, [(size, seed) for seed in range(1, kills + 1)], jobs)
+        found = _parallel.parallel_map(
+            detection, [(size, seed) for seed in range(1, kills + 1)], jobs
         )
         mean, error = mean_of(found)
         expected = round_robin_periods(size)
@@ -211,13 +211,11 @@ def add_infection(result: Result, sizes: Sequence[int], runs: int, jobs: int) ->
     rows = []
     for size in sizes:
         seeds, limit = range(1, runs + 1), LAMBDA * ceil(log10(size + 1))
-        model = list(
-            _parallel.parallel_map(reference_model, [(size, limit, seed) for seed in seeds], jobs)
+        model = _parallel.parallel_map(
+            reference_model, [(size, limit, seed) for seed in seeds], jobs
         )
         for gossip in (False, True):
-            done = list(
-                _parallel.parallel_map(infection, [(size, seed, gossip) for seed in seeds], jobs)
-            )
+            done = _parallel.parallel_map(infection, [(size, seed, gossip) for seed in seeds], jobs)
             heard = [list(each.heard) for each in done]
             copies = fmean(each.copies for each in done)
             name = "pings and gossip rounds" if gossip else "pings"

@@ -143,15 +143,8 @@ def drift(seed: int) -> float:
 def run(quick: bool, jobs: int) -> Result:
     """Runs the experiments, with one seed in quick mode and many in full mode."""
     result = Result("Vivaldi: relative error of the distances")
-    at_one = dict(
-        zip(
-            TOPOLOGIES,
-            _parallel.parallel_map(
-                error_curve, [(name, each.seed) for name, each in TOPOLOGIES.items()], jobs
-            ),
-            strict=True,
-        )
-    )
+    tasks = [(name, each.seed) for name, each in TOPOLOGIES.items()]
+    at_one = dict(zip(TOPOLOGIES, _parallel.parallel_map(error_curve, tasks, jobs), strict=True))
     add_seed(result, at_one, drift(SEED))
     if not quick:
         add_seeds(result, jobs)
@@ -186,7 +179,7 @@ def add_seeds(result: Result, jobs: int) -> None:
     seeds = range(1, SEEDS + 1)
     rows: list[list[object]] = []
     for name, topology in TOPOLOGIES.items():
-        done = list(_parallel.parallel_map(error_curve, [(name, seed) for seed in seeds], jobs))
+        done = _parallel.parallel_map(error_curve, [(name, seed) for seed in seeds], jobs)
         both = sum(each.within(topology) for each in done)
         averages = [each.averages[-1] for each in done]
         rows.append(
@@ -197,7 +190,7 @@ def add_seeds(result: Result, jobs: int) -> None:
         result.demand(
             percentile(averages, 50) < 2 * topology.average, f"vivaldi {name}: far over the bound"
         )
-    drifted = list(_parallel.parallel_map(drift, seeds, jobs))
+    drifted = _parallel.parallel_map(drift, seeds, jobs)
     passed = sum(each <= DRIFT_BOUND for each in drifted)
     rows.append(
         ["drift, what is left", *summary_cells(drifted, DRIFT_BOUND), "-", "-", "-", passed]

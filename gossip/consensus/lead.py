@@ -10,7 +10,8 @@ import asyncio
 import contextlib
 import itertools
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
+from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Any, Protocol, Self, TypeVar
 
@@ -33,22 +34,15 @@ class Background(Protocol):
     def __call__(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]: ...
 
 
+@dataclass(eq=False)
 class Leads:
     """Acquires and releases the locks behind all leads of a group."""
 
-    def __init__(
-        self,
-        requests: Requests,
-        sessions: Sessions,
-        background: Background,
-        leaderless: Callable[[], str],
-    ) -> None:
-        """`leaderless` returns why the group has no leader, or "" if it has one."""
-        self.requests = requests
-        self.sessions = sessions
-        self.background = background
-        self.leaderless = leaderless
-        self.tickets = itertools.count(1)
+    requests: Requests
+    sessions: Sessions
+    background: Background
+    leaderless: Callable[[], str]  # returns why the group has no leader, or "" if it has one
+    tickets: Iterator[int] = field(default_factory=lambda: itertools.count(1))
 
     async def wait_for_turn(self, name: str) -> tuple[Session, int, int]:
         """Waits for the lead, even through a leader outage. Returns (session, ticket, fence)."""

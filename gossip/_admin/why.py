@@ -43,9 +43,7 @@ async def investigate(node: gossip.Node, name: str) -> Why:
     evidence, local_name = node.why(name), node.name
     accusers = {fact.by for fact in evidence.facts} - {"", local_name, name}
     query = node.ask_members(*sorted(accusers), about=name, timeout=limits.WHY_QUERY_SECONDS)
-    in_trouble = evidence.member is not None and evidence.member.status in ("failed", "suspect")
-    probe = _probe(node, evidence.member) if in_trouble and evidence.member else _no_probe()
-    reports, (outcome, *now) = await asyncio.gather(query, probe)
+    reports, (outcome, *now) = await asyncio.gather(query, _probe(node, evidence.member))
     facts = [*evidence.facts, *now, *(fact for each in reports.values() for fact in each.facts)]
     return Why(
         None if evidence.member is None else pool_member(node, evidence.member),
@@ -71,10 +69,12 @@ def _failure_time(evidence: Evidence) -> float | None:
     return next((fact.at for fact in reversed(evidence.facts) if fact.kind == "failed"), None)
 
 
-async def _probe(node: gossip.Node, member: gossip.Member) -> tuple[str, *tuple[Fact, ...]]:
+async def _probe(node: gossip.Node, member: gossip.Member | None) -> tuple[str, *tuple[Fact, ...]]:
     """Opens a TCP connection to a member. Returns the outcome, followed by a fact if there is an
     explanation: another member has taken the address, the node there hangs or has mismatched
     settings, or this node is isolated."""
+    if member is None or member.status not in ("failed", "suspect"):
+        return ("",)
     outcome, kind, detail = await probe_tcp(member.address), "", ""
     occupants = [other.name for other in node.alive() if other.address == member.address]
     if occupants and member.name not in occupants:
@@ -92,11 +92,6 @@ async def _probe(node: gossip.Node, member: gossip.Member) -> tuple[str, *tuple[
     elif outcome != "refused" and node.isolated:
         kind, detail = "isolated", "no other member answers this agent"
     return (outcome, Fact(time.time(), kind, node.name, detail)) if detail else (outcome,)
-
-
-async def _no_probe() -> tuple[str]:
-    """The result of `_probe` for a member that is not probed."""
-    return ("",)
 
 
 def is_alive(why: Why) -> bool:

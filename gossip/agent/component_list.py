@@ -31,20 +31,18 @@ OUTER_COMPONENTS: tuple[type[Component], ...] = (
 """Components that start before the node and stop after it."""
 
 INNER_COMPONENTS: tuple[type[Component], ...] = (
-    *(
-        KeysComponent,
-        TagsComponent,
-        TagsFileComponent,
-        MetricsComponent,
-        RpcComponent,
-        CatalogComponent,
-        KubernetesSyncComponent,
-        ConnectCAComponent,
-        RaftComponent,
-        DNSComponent,
-        HTTPComponent,
-        GatewayComponent,
-    ),
+    KeysComponent,
+    TagsComponent,
+    TagsFileComponent,
+    MetricsComponent,
+    RpcComponent,
+    CatalogComponent,
+    KubernetesSyncComponent,
+    ConnectCAComponent,
+    RaftComponent,
+    DNSComponent,
+    HTTPComponent,
+    GatewayComponent,
 )
 
 _log = logging.getLogger("gossip")

@@ -203,15 +203,8 @@ def _import_development_servers() -> None:
         importlib.import_module("django.core.servers.basehttp")
 
 
-def _watch_django(module: Any, serve: Callable[[], None]) -> None:
-    _watch_development_server(module.WSGIServer, serve)
-
-
-def _watch_werkzeug(module: Any, serve: Callable[[], None]) -> None:
-    _watch_development_server(module.BaseWSGIServer, serve)
-
-
-def _watch_development_server(kind: Any, serve: Callable[[], None]) -> None:
+def _watch_development_server(name: str, module: Any, serve: Callable[[], None]) -> None:
+    kind = getattr(module, name)
     serve_forever = kind.serve_forever
 
     @functools.wraps(serve_forever)
@@ -239,11 +232,11 @@ def _is_main_thread() -> bool:
     return threading.current_thread() is threading.main_thread()
 
 
-_WATCHERS = {
+_WATCHERS: dict[str, Callable[..., None]] = {
     "gunicorn.config": _watch_gunicorn,
     "uwsgi": _watch_uwsgi,
     "uvicorn.server": _watch_uvicorn,
     "daphne.server": _watch_daphne,
-    "django.core.servers.basehttp": _watch_django,
-    "werkzeug.serving": _watch_werkzeug,
+    "django.core.servers.basehttp": functools.partial(_watch_development_server, "WSGIServer"),
+    "werkzeug.serving": functools.partial(_watch_development_server, "BaseWSGIServer"),
 }

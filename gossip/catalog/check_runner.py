@@ -89,7 +89,8 @@ class CheckRunner:
         if isinstance(self.kind, TTL):
             if self._ttl is not None:
                 self._ttl.cancel()
-            self._ttl = self._loop.call_later(self.kind.seconds, self._on_ttl_expired)
+            expire = partial(self._report, Health.CRITICAL, "TTL expired")
+            self._ttl = self._loop.call_later(self.kind.seconds, expire)
 
     def update_reap_timer(self, status: Health) -> None:
         """Starts or cancels the timer that deregisters a critical service."""
@@ -130,9 +131,6 @@ class CheckRunner:
             self._loop.remove_reader(self._process)
             os.close(self._process)
             self._process = -1
-
-    def _on_ttl_expired(self) -> None:
-        self._report(Health.CRITICAL, "TTL expired")
 
     def _on_process_exit(self) -> None:
         self._loop.remove_reader(self._process)

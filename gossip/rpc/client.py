@@ -313,7 +313,7 @@ class Client(Closing):
         Raises:
             KeyChangeError: a member did not accept it.
         """
-        return await self._change_key("install-key", key)
+        return _key_counts(await self._send("install-key", {"Key": key}))
 
     async def use_key(self, key: str) -> KeyCounts:
         """Makes every member encrypt with this key, which was installed before.
@@ -321,7 +321,7 @@ class Client(Closing):
         Raises:
             KeyChangeError: a member did not change its key.
         """
-        return await self._change_key("use-key", key)
+        return _key_counts(await self._send("use-key", {"Key": key}))
 
     async def remove_key(self, key: str) -> KeyCounts:
         """Removes this key from every member. It must not be the primary key of any member.
@@ -329,14 +329,11 @@ class Client(Closing):
         Raises:
             KeyChangeError: a member did not remove it.
         """
-        return await self._change_key("remove-key", key)
+        return _key_counts(await self._send("remove-key", {"Key": key}))
 
     async def list_keys(self) -> KeyCounts:
         """Which keys are installed, and on how many members each."""
         return _key_counts(await self._send("list-keys", {}))
-
-    async def _change_key(self, command: str, key: str) -> KeyCounts:
-        return _key_counts(await self._send(command, {"Key": key}))
 
     # The agent.
 

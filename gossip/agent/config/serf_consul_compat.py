@@ -175,7 +175,7 @@ def translate_settings(
         elif key in names or key in ALL:
             name = names.get(key, key)
             try:
-                value = CONVERTERS.get(key, _identity)(value)
+                value = CONVERTERS[key](value) if key in CONVERTERS else value
                 if name in _ADDRESSES:
                     value = expand_templates(value)
                 elif name == "seeds":
@@ -221,10 +221,6 @@ def _limit_computed_seeds(seeds: object) -> None:
     texts = map(str, seeds) if isinstance(seeds, list) else ()
     if sum("{{" in text or "=" in text for text in texts) > COMPUTED_SEEDS_MAX:
         raise ValueError(f"has more than {COMPUTED_SEEDS_MAX} templates or commands")
-
-
-def _identity(value: object) -> object:
-    return value
 
 
 def _is_on(value: object) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Iterable
 from uuid import UUID
 
 import gossip
@@ -21,7 +20,7 @@ class EventLog:
 
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._seen: deque[consul.ConsulEvent] = deque(maxlen=EVENTS_MAX)
+        self.events: deque[consul.ConsulEvent] = deque(maxlen=EVENTS_MAX)  # oldest first
         self._next: asyncio.Event = asyncio.Event()
 
     async def follow(self) -> None:
@@ -29,22 +28,17 @@ class EventLog:
         async for event in self._services.node.events(gossip.UserEvent, snapshot=False):
             fired = consul.read_event(event)
             if fired is not None and self._is_for_us(fired):
-                self._seen.append(fired)
+                self.events.append(fired)
                 self._next.set()
                 self._next = asyncio.Event()
 
     @property
-    def events(self) -> Iterable[consul.ConsulEvent]:
-        """The events, oldest first."""
-        return self._seen
-
-    @property
     def index(self) -> int:
         """The XOR of the two halves of the last event's id. Clients compute it in the same way."""
-        if not self._seen:
+        if not self.events:
             return 1
         try:
-            number = UUID(self._seen[-1].id).int
+            number = UUID(self.events[-1].id).int
         except ValueError:
             return 1
         return (number >> 64) ^ (number & 0xFFFF_FFFF_FFFF_FFFF) or 1

@@ -221,14 +221,6 @@ def nodes_topic(_: str) -> Topic:
     return NODES
 
 
-def _services_topic(_: str) -> Topic:
-    return SERVICES
-
-
-def _checks_topic(_: str) -> Topic:
-    return CHECKS
-
-
 def _sessions(pool: HandlerContext, catalog: Catalog, request: Request) -> Any:
     """Without Raft there are no sessions."""
     return []
@@ -247,14 +239,14 @@ ROUTES: Routes = {
     "catalog/nodes": {"GET": CatalogQuery(nodes_topic, _nodes)},
     "catalog/node/": {"GET": CatalogQuery(of_node, _node)},
     "catalog/node-services/": {"GET": CatalogQuery(of_node, _node_services)},
-    "catalog/services": {"GET": CatalogQuery(_services_topic, _services)},
+    "catalog/services": {"GET": CatalogQuery(lambda _: SERVICES, _services)},
     "catalog/service/": {"GET": CatalogQuery(of_service, _service)},
     "health/service/": {"GET": CatalogQuery(of_service, _health_of_service)},
     "catalog/connect/": {"GET": CatalogQuery(of_takers, _connect_instances)},
     "health/connect/": {"GET": CatalogQuery(of_takers, _health_of_connect_instances)},
     "health/node/": {"GET": CatalogQuery(of_node, _checks_of_node)},
     "health/checks/": {"GET": CatalogQuery(of_service, _checks_of_service)},
-    "health/state/": {"GET": CatalogQuery(_checks_topic, _checks_in_state)},
+    "health/state/": {"GET": CatalogQuery(lambda _: CHECKS, _checks_in_state)},
     "session/list": {"GET": CatalogQuery(nodes_topic, _sessions)},
     "session/node/": {"GET": CatalogQuery(nodes_topic, _sessions)},
     "session/info/": {"GET": CatalogQuery(nodes_topic, _sessions)},

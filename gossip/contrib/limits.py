@@ -287,10 +287,7 @@ class GossipStorage(
     def get_moving_window(self, key: str, limit: int, expiry: int) -> tuple[float, int]:
         return _moving_window(self._take(key), expiry)
 
-    def acquire_sliding_window_entry(
-        self, key: str, limit: int, expiry: int, amount: int = 1
-    ) -> bool:
-        return not amount or self._take(key, limit, expiry, amount)[0]
+    acquire_sliding_window_entry = acquire_entry
 
     def get_sliding_window(self, key: str, expiry: int) -> tuple[int, float, int, float]:
         return _sliding_window(self._take(key), expiry)
@@ -366,10 +363,7 @@ class AsyncGossipStorage(
     async def get_moving_window(self, key: str, limit: int, expiry: int) -> tuple[float, int]:
         return _moving_window(await self._take(key), expiry)
 
-    async def acquire_sliding_window_entry(
-        self, key: str, limit: int, expiry: int, amount: int = 1
-    ) -> bool:
-        return not amount or (await self._take(key, limit, expiry, amount))[0]
+    acquire_sliding_window_entry = acquire_entry
 
     async def get_sliding_window(self, key: str, expiry: int) -> tuple[int, float, int, float]:
         return _sliding_window(await self._take(key), expiry)

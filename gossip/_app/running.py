@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any
 
 from gossip._app import limits
@@ -215,7 +215,7 @@ class RunningApp:
 
     async def _watch_members(self) -> None:
         app = self.context
-        try:
+        with suppress(ClosedError):
             kinds = MemberJoined, MemberSilent, MemberAnswers, MemberFailed, MemberLeft
             with closing(app.node.events(*kinds)) as events:
                 async for event in events:
@@ -226,8 +226,6 @@ class RunningApp:
                         gone = isinstance(event, MemberFailed | MemberLeft)
                         self._on_member(event.member.name, gone)
                     app.notify()
-        except ClosedError:
-            pass
         self.close()  # the events end when the node closes
 
     def _on_member(self, name: str, gone: bool) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -40,10 +41,8 @@ def parse_seed(text: str, default_port: int) -> Seed:
 
 async def resolve(seed: Seed) -> list[Address]:
     """Every address of a seed, IPv4 and IPv6, in the resolver's order; raises SeedError."""
-    try:
+    with suppress(ValueError):
         return [Address(str(ipaddress.ip_address(seed.host)), seed.port)]
-    except ValueError:
-        pass
     try:
         found = await lookup(seed.host)
     except socket.gaierror as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from gossip._serf.query_filters import check_patterns
@@ -51,11 +52,9 @@ class QueryParams:
 
 def checked_text(name: str, what: str) -> str:
     """Validates the name of an event, query or request."""
-    try:
+    with suppress(UnicodeEncodeError):
         if isinstance(name, str) and encode_name(name):
             return name
-    except UnicodeEncodeError:
-        pass
     raise ArgumentError(f"the name of {what} must be a string that is not empty, not {name!r}")
 
 

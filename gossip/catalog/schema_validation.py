@@ -10,6 +10,7 @@ import difflib
 import re
 import reprlib
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import cache
@@ -216,7 +217,7 @@ class _Reader:
         return value
 
     def _seconds(self, value: Any, path: str) -> float | None:
-        try:
+        with suppress(ValueError, OverflowError):
             if isinstance(value, str):
                 return duration(value) if value else None
             if type(value) in (int, float) and isfinite(value):
@@ -225,8 +226,6 @@ class _Reader:
                     text = f'{path} is taken as {seconds} seconds: write "{seconds}s"'
                     self._add(Severity.WARNING, path, text)
                 return float(seconds)
-        except (ValueError, OverflowError):
-            pass
         self._add_invalid(path, Type.SECONDS.value, value)
         return None
 

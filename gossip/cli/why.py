@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from contextlib import suppress
 
 import click
 
@@ -134,15 +135,13 @@ async def read_serf_log(client: Client, name: str) -> list[str]:
     """
     found: list[str] = []
     lines = await client.monitor("debug")
-    try:
+    with suppress(TimeoutError):
         async with asyncio.timeout(2.0):
             async for line in lines:
                 if client.local_address in line:
                     break
                 if name in line:
                     found.append(line)
-    except TimeoutError:
-        pass
     return found
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, ClassVar
 
 from textual import work
@@ -133,11 +134,9 @@ class Top(App[None]):
         client = self._client
         if client is None or self.paused:
             return
-        try:
+        with suppress(GossipError):  # `watch_pool` reports the error
             if await client.version() is not None:
                 self.view.update_counters(await client.details())
-        except GossipError:
-            pass  # `watch_pool` reports the error
 
     async def refresh_services(self) -> None:
         client = self._client

@@ -14,6 +14,7 @@ KEY_RESPONSE = 8
 
 _U8 = msgpack_reader.number(0xFF)
 _U16 = msgpack_reader.number(0xFFFF)
+_VERSIONS = [layer + end for layer in ("Protocol", "Delegate") for end in ("Min", "Max", "Cur")]
 
 _CONFLICT_FIELDS: Mapping[str, msgpack_reader.Read] = {
     "Name": msgpack_reader.text,
@@ -21,12 +22,7 @@ _CONFLICT_FIELDS: Mapping[str, msgpack_reader.Read] = {
     "Port": _U16,
     "Tags": msgpack_reader.texts,
     "Status": msgpack_reader.number(0x7FFF_FFFF),
-    "ProtocolMin": _U8,
-    "ProtocolMax": _U8,
-    "ProtocolCur": _U8,
-    "DelegateMin": _U8,
-    "DelegateMax": _U8,
-    "DelegateCur": _U8,
+    **dict.fromkeys(_VERSIONS, _U8),
 }
 _KEY_RESPONSE_FIELDS: Mapping[str, msgpack_reader.Read] = {
     "Result": msgpack_reader.boolean,
@@ -65,35 +61,27 @@ def encode_conflict_response(found: ConflictResponse | None) -> bytes:
     """Encodes a response to a conflict query; None, for an unknown member, becomes a nil body."""
     if found is None:
         return bytes([CONFLICT_RESPONSE]) + pack(None)
-    low, high, current, delegate_low, delegate_high, delegate_current = found.versions
     body = {
         "Addr": found.addr,
-        "DelegateCur": delegate_current,
-        "DelegateMax": delegate_high,
-        "DelegateMin": delegate_low,
         "Name": found.name,
         "Port": found.port,
-        "ProtocolCur": current,
-        "ProtocolMax": high,
-        "ProtocolMin": low,
         "Status": found.status,
         "Tags": dict(sorted(found.tags.items())),
+        **dict(zip(_VERSIONS, found.versions, strict=True)),
     }
-    return bytes([CONFLICT_RESPONSE]) + pack(body)
+    return bytes([CONFLICT_RESPONSE]) + pack(dict(sorted(body.items())))
 
 
 def decode_conflict_response(payload: bytes) -> ConflictResponse:
     """A nil body decodes to zero values. Raises WireError."""
     found = msgpack_reader.read_struct(_body(payload, CONFLICT_RESPONSE), _CONFLICT_FIELDS)
-    names = ("ProtocolMin", "ProtocolMax", "ProtocolCur", "DelegateMin", "DelegateMax")
-    low, high, current, delegate_low, delegate_high = (found[name] for name in names)
     return ConflictResponse(
         found["Name"],
         found["Addr"],
         found["Port"],
         found["Tags"],
         found["Status"],
-        (low, high, current, delegate_low, delegate_high, found["DelegateCur"]),
+        tuple(found[name] for name in _VERSIONS),
     )
 
 

@@ -16,6 +16,7 @@ from inspect import Parameter
 from typing import Any
 
 from gossip._app import limits
+from gossip._app.values.annotations import takes
 from gossip._app.values.codec import Codec, annotations_of
 from gossip.errors import ArgumentError, WrongTypeError
 
@@ -42,21 +43,14 @@ class Keys:
             if each.default is each.empty and each.kind not in _VARIADIC
         )
         # The parameter that can be given alone, and how many arguments need no call of `bind`.
-        self._first = next(iter(self._parameters)) if self._takes(1) else None
+        self._first = next(iter(self._parameters)) if takes(code, 1) else None
         count = 1 if self._first else len(self._required)
-        self._plain_count = count if self._takes(count) else -1
+        self._plain_count = count if takes(code, count) else -1
         self._codecs: dict[str, Codec] = {}
         for name in self._required:
             self._codec(name)
         if self._first:
             self._codec(self._first)
-
-    def _takes(self, count: int) -> bool:
-        try:
-            self._signature.bind(*[None] * count)
-        except TypeError:
-            return False
-        return True
 
     def _codec(self, name: str) -> Codec:
         """For `*args` and `**kwargs`, it is the codec of one value."""

@@ -9,6 +9,7 @@ from typing import Any, Protocol, TypeAlias, TypeVar, runtime_checkable
 
 from gossip._app import limits
 from gossip._app.jobs.schedule import Schedule
+from gossip._app.values.annotations import takes
 from gossip.errors import ArgumentError, WrongTypeError
 from gossip.node import Node
 
@@ -61,16 +62,8 @@ class JobSpec:
             raise ArgumentError("a job with a group has no failover: the group decides who runs it")
         self.code, self.name, self.failover = code, code.__name__, failover
         self.is_async = inspect.iscoroutinefunction(code)
-        self.takes_slot = not _accepts(code)
-        if self.takes_slot and not _accepts(code, "slot"):
+        self.takes_slot = not takes(code, 0)
+        if self.takes_slot and not takes(code, 1):
             raise WrongTypeError(f"{self.name} must take no argument, or one: the time of its slot")
         self.schedule, self.grace, self.group, self.timeout = schedule, grace, group, timeout
         self.runs_max = limits.RUNS_MAX if overlap else 1
-
-
-def _accepts(code: Callable[..., Any], *arguments: object) -> bool:
-    try:
-        inspect.signature(code).bind(*arguments)
-    except TypeError:
-        return False
-    return True

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import inspect
 import sys
 import typing
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from types import NoneType, SimpleNamespace, UnionType
 from typing import Any, get_args, get_origin, get_type_hints
@@ -108,3 +109,12 @@ def substitute(annotation: Any, given: Mapping[Any, Any]) -> Any:
     if not any(each in given for each in parameters):
         return annotation
     return annotation[tuple(given.get(each, each) for each in parameters)]
+
+
+def takes(code: Callable[..., Any], count: int) -> bool:
+    """Whether `code` can be called with `count` positional arguments."""
+    try:
+        inspect.signature(code).bind(*[None] * count)
+    except TypeError:
+        return False
+    return True

@@ -7,7 +7,7 @@ object holds the task in order to cancel it, so the feature would stop silently.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, TypeVar
@@ -134,3 +134,9 @@ def _report(owner: Tasks | None, task: asyncio.Task[Any]) -> None:
         tasks.on_failure(f"{text}: {error!r}")
     # The loop's handler logs it; error trackers and the simulator hook in there too.
     loop.call_exception_handler({"message": text, "exception": error, "task": task})
+
+
+def wake_all(futures: Iterable[asyncio.Future[None]]) -> None:
+    for future in futures:
+        if not future.done():
+            future.set_result(None)

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any
 
 import gossip
-from gossip._io.tasks import spawn
+from gossip._io.tasks import spawn, wake_all
 from gossip._io.timeouts import wait_at_most
 from gossip._util.cache import VersionedCache
 from gossip._util.text import printable
@@ -279,7 +279,7 @@ class CatalogTracker:
         if catalog.touched:
             touched, catalog.touched = catalog.touched, set()
             for topic in touched & self._waiting.keys():
-                _wake_all(self._waiting[topic])
+                wake_all(self._waiting[topic])
 
     def _stop(self) -> None:
         self._end()
@@ -293,7 +293,7 @@ class CatalogTracker:
         for listener in self._listeners:
             listener()
         for waiting in self._waiting.values():
-            _wake_all(waiting)
+            wake_all(waiting)
 
 
 def _member(node: gossip.Node, name: str) -> gossip.Member | None:
@@ -314,9 +314,3 @@ def _port(catalog: Catalog, name: str) -> int | None:
     """Returns a member's gossip port, 0 for an external node, or None for an unknown one."""
     host = catalog.host(name)
     return None if host is None else host.port
-
-
-def _wake_all(futures: set[asyncio.Future[None]]) -> None:
-    for future in futures:
-        if not future.done():
-            future.set_result(None)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import TYPE_CHECKING, TypeVar
 
 from gossip._core import Records
 from gossip._io import clock
+from gossip._io.tasks import wake_all
 from gossip._io.thread_local_cache import ConcurrentCache
 from gossip._runtime.drivers.initial_state_sync import StateSync
 from gossip._runtime.drivers.pending_calls import wait_for
@@ -120,18 +121,12 @@ class LiveRecords:
                 cursor, more, rows = found
                 for _, key, *_ in rows:
                     for length in lengths:
-                        _wake(self._waiting.get(key[:length], ()))
+                        wake_all(self._waiting.get(key[:length], ()))
 
     def wake(self) -> None:
         """Wakes all waiters, because the node or a watch was closed."""
         for futures in self._waiting.values():
-            _wake(futures)
-
-
-def _wake(futures: Iterable[asyncio.Future[None]]) -> None:
-    for future in futures:
-        if not future.done():
-            future.set_result(None)
+            wake_all(futures)
 
 
 class Watch:

@@ -49,14 +49,12 @@ class LogFile(logging.FileHandler):
             new = self._open()
         except OSError as error:
             raise _open_error(self.baseFilename, error) from None
-        self.acquire()
-        try:
-            assert self.stream is not None
+        assert self.lock is not None
+        assert self.stream is not None
+        with self.lock:
             with suppress(OSError):  # on a full disk, buffered lines are lost
                 self.stream.close()
             self.stream = new
-        finally:
-            self.release()
 
     def flush(self) -> None:
         super().flush()

@@ -67,14 +67,10 @@ class App:
         at_owner: bool = False,
         threads: int | None = None,
     ) -> BlockingCacheDecorator:
-        declare = self._twin.cache(
+        declare: Callable[..., Any] = self._twin.cache(
             ttl=ttl, size=size, timeout=timeout, at_owner=at_owner, threads=threads
         )
-
-        def declare_blocking(code: Callable[..., Any]) -> Any:
-            return declare(code).blocking
-
-        return declare_blocking
+        return lambda code: declare(code).blocking
 
     def presence(self, name: str) -> Presence:
         return self._twin.presence(name).blocking
@@ -90,7 +86,7 @@ class App:
         expire_after: float | None = None,
         failover: bool = False,
     ) -> _FunctionDecorator:
-        declare = self._twin.function(
+        declare: Callable[..., Any] = self._twin.function(
             timeout=timeout,
             concurrency=concurrency,
             raises=raises,
@@ -99,11 +95,7 @@ class App:
             expire_after=expire_after,
             failover=failover,
         )
-
-        def declare_blocking(code: Callable[..., Any]) -> Any:
-            return declare(code).blocking
-
-        return declare_blocking
+        return lambda code: declare(code).blocking
 
     def every(
         self,

@@ -202,15 +202,13 @@ async def _read_response(reader: asyncio.StreamReader, path: str) -> AgentRespon
 
 def _token_line(file: str | PathLike[str] | None) -> bytes:
     """Returns the header line with the token, or b"" without a file. Raises ConfigError."""
-    return b"" if file is None else b"X-Consul-Token: %s\r\n" % _read_token(file)
-
-
-def _read_token(file: str | PathLike[str]) -> bytes:
+    if file is None:
+        return b""
     try:
         with suppress(UnicodeError):
             token = decode_text(Path(file).expanduser().read_bytes()).strip()
             if token and token.isprintable():
-                return token.encode()
+                return b"X-Consul-Token: %s\r\n" % token.encode()
     except OSError as error:
         raise ConfigError({"token_file": f"{file}: {error.strerror}"}) from None
     raise ConfigError({"token_file": f"{file} must hold one line, the token"})

@@ -153,7 +153,7 @@ def command(
     reuse_memory()
     with _http_options.requiring_agent():
         code = _event_loop.run(_run(server, given["argv"], wait))
-    click.get_current_context().exit(code)
+    raise click.exceptions.Exit(code)
 
 
 def _check(given: dict[str, Any]) -> None:

@@ -47,10 +47,7 @@ class Receiver:
 @_options.key
 @_options.key_file
 @_options.label
-@click.pass_context
-def command(
-    context: click.Context, file: str, key: str | None, key_file: str | None, label: str
-) -> None:
+def command(file: str, key: str | None, key_file: str | None, label: str) -> None:
     """Decode the packets of a file, or of standard input, to one JSON object per line.
 
     A packet is a line in hexadecimal, or a multi-line dump from tcpdump, Wireshark, xxd or hexdump.
@@ -80,7 +77,7 @@ def command(
             if not advised and looks_encrypted(packet):
                 click.echo("Is the pool encrypted? Then give --key-file.", err=True)
                 advised = True
-    context.exit(1 if errors else 0)
+    raise click.exceptions.Exit(1 if errors else 0)
 
 
 def decode(entry: str | Datagram, receiver: Receiver) -> dict[str, Any]:

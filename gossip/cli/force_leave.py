@@ -16,8 +16,7 @@ from gossip.rpc import Client
 @click.option("--prune", is_flag=True, help="Also remove it from all member lists at once.")
 @_options.rpc
 @output
-@click.pass_context
-def command(context: click.Context, rpc: _options.Rpc, out: Output, name: str, prune: bool) -> None:
+def command(rpc: _options.Rpc, out: Output, name: str, prune: bool) -> None:
     """Mark a failed member as left, so that the others stop trying to reach it.
 
     If the member is alive, it stays, and the exit code is 1.
@@ -38,4 +37,4 @@ def command(context: click.Context, rpc: _options.Rpc, out: Output, name: str, p
     else:
         out.line(f"{name} has left" + (", and is erased" if prune else ""))
     if alive:
-        context.exit(1)
+        raise click.exceptions.Exit(1)

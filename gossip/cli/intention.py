@@ -110,7 +110,7 @@ def check(rules: Rules, source: str, destination: str) -> None:
     """Print whether SOURCE may call DESTINATION; exit 1 if not."""
     allowed = rules.request("GET", "/check", source=source, destination=destination)["Allowed"]
     click.echo("allowed" if allowed else "denied")
-    click.get_current_context().exit(0 if allowed else 1)
+    raise click.exceptions.Exit(0 if allowed else 1)
 
 
 @command.command("list")

@@ -19,10 +19,7 @@ from gossip.rpc import Client
 @click.option("--replay", is_flag=True, help="Also receive user events from before the join.")
 @_options.rpc
 @output
-@click.pass_context
-def command(
-    context: click.Context, rpc: _options.Rpc, out: Output, addresses: Sequence[str], replay: bool
-) -> None:
+def command(rpc: _options.Rpc, out: Output, addresses: Sequence[str], replay: bool) -> None:
     """Make the agent join these nodes. The exit code is 1 if none was reached."""
     try:
         seeds = [with_port(address, DEFAULT_PORT) for address in addresses]
@@ -49,4 +46,4 @@ def command(
         for seed, why in errors.items():
             out.line(f"{seed:{width}}  {why or 'joined'}")
     if all(errors.values()):
-        context.exit(1)
+        raise click.exceptions.Exit(1)

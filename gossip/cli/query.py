@@ -50,9 +50,7 @@ class Seconds(click.FloatRange):
 )
 @_options.rpc
 @output
-@click.pass_context
 def command(
-    context: click.Context,
     rpc: _options.Rpc,
     out: Output,
     name: str,
@@ -105,7 +103,7 @@ def command(
         if not answers and out.width is None:  # a pipe gets no summary
             click.echo("nobody answered" if nodes or tag else f"0 of {alive} answered", err=True)
     if not answers and not acks:
-        context.exit(1)
+        raise click.exceptions.Exit(1)
 
 
 def print_response(node: str, payload: bytes, out: Output) -> None:

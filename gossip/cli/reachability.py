@@ -15,8 +15,7 @@ from gossip.rpc import Client
 @click.command("reachability")
 @_options.rpc
 @output
-@click.pass_context
-def command(context: click.Context, rpc: _options.Rpc, out: Output) -> None:
+def command(rpc: _options.Rpc, out: Output) -> None:
     """Ask every living member for an answer. The exit code is 1 if one does not answer."""
 
     async def work(client: Client) -> tuple[set[str], set[str], float]:
@@ -42,4 +41,4 @@ def command(context: click.Context, rpc: _options.Rpc, out: Output) -> None:
         for name in sorted(silent):
             out.line(f"silent: {name}")
     if silent:
-        context.exit(1)
+        raise click.exceptions.Exit(1)

@@ -21,10 +21,7 @@ from gossip.errors import ConfigError
     is_flag=True,
     help="Check the files as for an agent with this option.",
 )
-@click.pass_context
-def command(
-    context: click.Context, paths: tuple[Path, ...], enable_local_script_checks: bool
-) -> None:
+def command(paths: tuple[Path, ...], enable_local_script_checks: bool) -> None:
     """Check files for --config-file and folders for --config-dir, without starting an agent.
 
     If an agent would not start with them, or would leave something out, print the reason and exit
@@ -40,13 +37,13 @@ def command(
         Agent(settings.for_dry_run, reloads=True)
     except ConfigError as error:
         _print_messages("ERROR", [*error_lines(error), *getattr(error, "__notes__", ())])
-        context.exit(2)
+        raise click.exceptions.Exit(2) from None
     defined = settings.definitions
     found = [("service", id) for id in defined.services] + [("check", id) for id in defined.checks]
     for kind, id in found:
         click.echo(f"{kind} {printable(id)}")
     if settings.skipped:
-        context.exit(2)
+        raise click.exceptions.Exit(2)
     if settings.is_impaired:  # not an error: an option or another program may make up for it
         click.echo("An agent starts with these files, but does not do all they ask: see above.")
     else:

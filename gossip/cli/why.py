@@ -34,9 +34,7 @@ from gossip.rpc import Client, PoolMember, Why
 @_options.label
 @_options.rpc
 @output
-@click.pass_context
 def command(
-    context: click.Context,
     rpc: _options.Rpc,
     out: Output,
     name: str,
@@ -57,7 +55,7 @@ def command(
     if nothing is in the way.
     """
     if called is not None:
-        context.exit(0 if why_call(rpc, out, name, called) else 1)
+        raise click.exceptions.Exit(0 if why_call(rpc, out, name, called) else 1)
 
     async def work(client: Client) -> tuple[Why, str, list[str] | None]:
         if await client.version() is not None:
@@ -93,7 +91,7 @@ def command(
         if response["story"] or response["verdict"] != ALIVE:  # the first line says so
             out.line(response["verdict"])
     if lost or not is_healthy(why, now):
-        context.exit(1)
+        raise click.exceptions.Exit(1)
 
 
 async def investigate(pool: LocalPool, name: str) -> Why:

@@ -33,9 +33,7 @@ from gossip.errors import RequestError
 @_options.label
 @output
 @click.option("--json", "as_json", is_flag=True, help="The same as --format json.")
-@click.pass_context
 def command(
-    context: click.Context,
     name: str | None,
     key: str | None,
     timeout: float,
@@ -76,7 +74,7 @@ def command(
                 out.line("")
             print_app(app, out)
     if any(each["level"] == "FAIL" for app in apps for each in app["findings"]):
-        context.exit(1)
+        raise click.exceptions.Exit(1)
 
 
 async def _workers(

@@ -24,15 +24,14 @@ STEP_SECONDS_MIN = 1.0
 @click.command("demo")
 @click.option("--nodes", type=click.IntRange(3, 100), default=10, show_default=True)
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per line.")
-@click.pass_context
-def command(context: click.Context, nodes: int, as_json: bool) -> None:
+def command(nodes: int, as_json: bool) -> None:
     """Run a real cluster on 127.0.0.1: watch nodes join, call each other, fail and leave.
 
     It ends by itself within 30 seconds. The exit code is 1 if a step failed.
     """
     # Member events are displayed already, and a log line would break the live table.
     logging.getLogger("gossip").addHandler(logging.NullHandler())
-    context.exit(asyncio.run(run_demo(nodes, as_json)))
+    raise click.exceptions.Exit(asyncio.run(run_demo(nodes, as_json)))
 
 
 async def run_demo(nodes: int, as_json: bool) -> int:

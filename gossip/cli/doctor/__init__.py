@@ -31,9 +31,7 @@ from gossip.rpc import Checkup, Client
 @_options.label
 @_options.rpc
 @output
-@click.pass_context
 def command(
-    context: click.Context,
     rpc: _options.Rpc,
     out: Output,
     nodes: Sequence[str],
@@ -88,7 +86,7 @@ def command(
             out.verdict("?", f"{' '.join(left_out)}: not checked without an agent")
         out.summary(summary(findings))
     if any(each.level == "FAIL" for each in findings):
-        context.exit(1)
+        raise click.exceptions.Exit(1)
 
 
 def check_names(wanted: Sequence[str], examined: Iterable[str]) -> None:

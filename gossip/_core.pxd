@@ -158,14 +158,11 @@ cdef struct gauges_t:    # counts that the simulator checks for consistency
     uint32_t push_pulls
     uint32_t suspicion_timers
     uint32_t queued      # claims queued for gossip
-    uint32_t sessions
-    uint32_t events
     uint32_t incarnation
     uint32_t can
     int32_t score
     int32_t score_limit
     bint leaving
-    bint probing
 
 cdef struct serf_member_view_t:  # a row of Serf's table
     uint64_t fingerprint  # hash of name, address, metadata and versions

@@ -34,9 +34,6 @@ cdef extern from "system.h" nogil:
         unsigned int msg_namelen
         iovec* msg_iov
         size_t msg_iovlen
-        void* msg_control
-        size_t msg_controllen
-        int msg_flags
     ctypedef struct gossip_datagram:
         msghdr msg_hdr
         unsigned int msg_len

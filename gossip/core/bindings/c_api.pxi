@@ -222,14 +222,11 @@ cdef void swim_gauges(const swim_t* s, gauges_t* gauges) noexcept nogil:
     gauges.order = s.table.order_count
     gauges.suspicions = s.suspicions.count
     gauges.queued = s.queues[QUEUE_MEMBERSHIP].count
-    gauges.sessions = s.sessions_used
-    gauges.events = s.events.count
     gauges.incarnation = s.incarnation
     gauges.can = s.can
     gauges.score = s.awareness.score
     gauges.score_limit = s.awareness.limit
     gauges.leaving = s.leaving
-    gauges.probing = s.probe.phase != PROBE_IDLE
     for at in range(s.timers.count):
         count_timer(gauges, timer_at(&s.timers, at).kind)
 

@@ -266,19 +266,6 @@ cdef class MemberTable:
             (<const char*>member.identity.vsn)[:6], member.state, member.state_change_ns,
         )
 
-    def find_members(self, uint32_t rounds) -> int:
-        """For benchmarks: looks up every member by name, `rounds` times. Returns the hits."""
-        cdef uint32_t round_, at
-        cdef uint64_t found = 0
-        cdef slice_t name
-        with nogil:
-            for round_ in range(rounds):
-                for at in range(self.table.order_count):
-                    name = identity_name(table_row(
-                        &self.table, table_at(&self.table, at)).identity)
-                    found += table_find(&self.table, name, table_hash(&self.table, name)) != NONE
-        return found
-
 
 cdef struct payload_sink_t:
     uint8_t* to

@@ -20,8 +20,6 @@ cdef struct record_facts_t:
     bint newer                      # newer than the version that this node has; True if it has none
     bint room
 
-RECORD_VERDICT_NAMES = ("old", "defend", "ahead", "full", "take")
-
 
 cdef int judge_record(const record_facts_t* q) noexcept nogil:
     if q.ahead:

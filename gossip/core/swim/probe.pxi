@@ -229,9 +229,8 @@ cdef void probe_indirectly(swim_t* s) noexcept nogil:
 cdef void probe_schedule(swim_t* s) noexcept nogil:
     """Schedule the next probe as in Lifeguard's paper: one interval from now, scaled by the health
     score."""
-    s.probe.interval_timer = timers_arm(
-        &s.timers, TIMER_PROBE_INTERVAL, 0,
-        s.now_ns + awareness_scale(&s.awareness, s.settings.probe_interval_ns))
+    timers_arm(&s.timers, TIMER_PROBE_INTERVAL, 0,
+               s.now_ns + awareness_scale(&s.awareness, s.settings.probe_interval_ns))
 
 
 cdef void probe_end(swim_t* s, bint in_vain=False) noexcept nogil:
@@ -411,8 +410,7 @@ cdef void probe_tick(swim_t* s, int64_t due_ns) noexcept nogil:
         if s.probe.phase == PROBE_IDLE or s.probe.extra:
             probe_schedule(s)                  # otherwise probe_end schedules it
         return
-    s.probe.interval_timer = timers_arm(&s.timers, TIMER_PROBE_INTERVAL, 0,
-                                        next_tick(due_ns + interval, interval, s.now_ns))
+    timers_arm(&s.timers, TIMER_PROBE_INTERVAL, 0, next_tick(due_ns + interval, interval, s.now_ns))
     if s.probe.phase == PROBE_IDLE:
         probe_start(s)
     elif s.probe.sent_ns < due_ns:

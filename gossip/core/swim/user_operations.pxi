@@ -25,8 +25,7 @@ cdef bint start_node(swim_t* s) noexcept nogil:
         s.delegate.start(s)
     own_alive(s, &alive)
     accept_alive(s, s.self_row, &alive, VERDICT_ACCEPT, 0)
-    s.probe.interval_timer = timers_arm(&s.timers, TIMER_PROBE_INTERVAL, 0,
-                                        s.now_ns + s.settings.probe_interval_ns)
+    timers_arm(&s.timers, TIMER_PROBE_INTERVAL, 0, s.now_ns + s.settings.probe_interval_ns)
     if s.settings.gossip_nodes > 0 and s.settings.gossip_interval_ns > 0:
         schedule_gossip(s, s.now_ns + s.settings.gossip_interval_ns)
     if s.settings.push_pull_interval_ns > 0:

@@ -66,7 +66,6 @@ cdef parsed_packet_t* opened_new() noexcept nogil:
     """Allocates the scratch to parse and build one datagram at a time; NULL if out of memory."""
     cdef parsed_packet_t* o = <parsed_packet_t*>malloc(sizeof(parsed_packet_t))
     if o != NULL:
-        o.count = 0
         buffer_init(&o.scratch)
         opened_clear(o)
     return o

@@ -86,15 +86,11 @@ cdef void stream_reader_init(stream_reader_t* r, const envelope_t* e, bint expec
     `limit` applies to the received, decrypted and decompressed bytes separately; 0 means the
     maximum.
     """
-    cdef uint32_t i
     memset(r, 0, sizeof(stream_reader_t) - sizeof(scanner_t))
     r.envelope = e
     versions_init(&r.versions)
     r.limit = limit if 0 < limit < STREAM_INFLATED_MAX else STREAM_INFLATED_MAX
     r.phase = PHASE_LABEL if expect_label else PHASE_OUTER
-    for i in range(<uint32_t>STREAM_LAYERS):
-        buffer_init(&r.buffers[i])
-    buffer_init(&r.kept)
 
 
 cdef void stream_reader_free(stream_reader_t* r) noexcept nogil:

@@ -621,9 +621,6 @@ class Serf:
     def recent_intent(self, name: bytes) -> tuple[str, int] | None:
         """The last intent about a name that is not a member yet, and its Lamport time."""
 
-    def set_reconnect_timeout(self, name: bytes, timeout_ns: int | None) -> None:
-        """Sets how long this member stays listed after it fails or leaves; None: the default."""
-
     def query_timeout_ns(self) -> int:
         """The default query timeout for the current pool size (Serf §11.1)."""
 

@@ -237,18 +237,6 @@ cdef class Serf:
         if late:
             raise RuntimeError("the node was started before")
 
-    def set_reconnect_timeout(self, bytes name not None, timeout_ns):
-        cdef slice_t name_ = view_of(name)
-        cdef int64_t timeout = -1 if timeout_ns is None else timeout_ns
-        cdef serf_member_t* member
-        if timeout_ns is not None and timeout < 0:
-            raise ValueError(f"timeout_ns: {timeout} is below 0")
-        self.swim._acquire()
-        member = serf_find(&self.serf.table, name_)
-        if member != NULL:
-            member.reconnect_ns = timeout
-        self.swim._release()
-
     # --- coordinates ---
 
     def start_coordinates(self, uint64_t seed):

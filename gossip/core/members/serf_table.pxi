@@ -27,7 +27,6 @@ cdef struct serf_member_t:
     uint64_t ltime              # Lamport time of the status
     uint64_t doubted            # `ltime` when the reaper last saw the member leaving
     int64_t left_ns             # when it failed or left; 0: it did not
-    int64_t reconnect_ns        # this member's reconnect timeout; -1: the default
     uint32_t number
     uint32_t serial             # join order: higher is later
     uint32_t order              # index in `order`; for a free row, the next free one
@@ -188,7 +187,6 @@ cdef serf_member_t* serf_add(serf_table_t* self, identity_t* identity) noexcept 
     memset(member, 0, sizeof(serf_member_t))
     member.identity = identity_retain(identity)
     member.number = row
-    member.reconnect_ns = -1
     member.entry.hash = hash_bytes(self.seed, identity_name(identity).ptr, identity.name_len)
     map_put(&self.names, &member.entry)
     serf_put_address(self, member)

@@ -28,14 +28,12 @@ cdef uint32_t serf_reap_list(swim_t* s, uint8_t status, uint32_t at, int64_t kep
     cdef serf_t* serf = serf_of(s)
     cdef pages_t* list_ = list_of(&serf.table, status)
     cdef serf_member_t* member
-    cdef int64_t limit_ns
     at = min(at, serf.table.counts[status])
     while at and budget[0]:
         at -= 1
         budget[0] -= 1
         member = serf_row(&serf.table, row_slot(list_, at)[0])
-        limit_ns = kept_ns if member.reconnect_ns < 0 else member.reconnect_ns
-        if s.now_ns - member.left_ns > limit_ns:
+        if s.now_ns - member.left_ns > kept_ns:
             serf.stats[SERF_REAPED] += 1
             serf_erase(s, member)
     return at

@@ -51,26 +51,6 @@ def test_the_failed_and_the_left_are_forgotten_after_their_times() -> None:
     assert solo.serf.stats()["reaped"] == 2
 
 
-def test_a_member_may_have_a_time_of_its_own_for_both_lists() -> None:
-    solo = started(
-        reap_interval_ns=SECOND, reconnect_timeout_ns=10 * SECOND, tombstone_timeout_ns=10 * SECOND
-    )
-    solo.members(3)
-    solo.serf.set_reconnect_timeout(b"peer-0", HOUR)
-    solo.serf.set_reconnect_timeout(b"peer-1", HOUR)
-    solo.serf.set_reconnect_timeout(b"peer-2", HOUR)
-    solo.serf.set_reconnect_timeout(b"peer-2", None)
-    solo.serf.set_reconnect_timeout(b"nobody", HOUR)
-    fail(solo, b"peer-0", b"peer-2")
-    leave(solo, b"peer-1")
-    solo.run_for(60 * SECOND)
-    assert wire_serf.lists(solo) == ["failed:peer-0", "left:peer-1"]
-    solo.run_for(HOUR)
-    assert wire_serf.lists(solo) == []
-    with pytest.raises(ValueError, match="timeout_ns: -1"):
-        solo.serf.set_reconnect_timeout(b"peer-0", -1)
-
-
 def test_many_are_reaped_in_goes_of_bounded_work() -> None:
     solo = started(
         reap_interval_ns=SECOND, reconnect_timeout_ns=5 * SECOND, tombstone_timeout_ns=5 * SECOND,

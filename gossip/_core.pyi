@@ -621,9 +621,6 @@ class Serf:
     def recent_intent(self, name: bytes) -> tuple[str, int] | None:
         """The last intent about a name that is not a member yet, and its Lamport time."""
 
-    def query_timeout_ns(self) -> int:
-        """The default query timeout for the current pool size (Serf §11.1)."""
-
     @property
     def changes(self) -> int:
         """Like `Swim.changes`, for Serf's member table."""

@@ -333,11 +333,6 @@ cdef class Serf:
         self.swim._release()
         return count
 
-    def query_timeout_ns(self):
-        cdef int64_t timeout_ns = serf_query_timeout_ns(self.swim._acquire())
-        self.swim._release()
-        return timeout_ns
-
     def recent_intent(self, bytes name not None):
         """The last intent about a name that is not a member yet: ("join" or "leave", Lamport
         time)."""

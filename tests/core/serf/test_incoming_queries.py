@@ -426,11 +426,16 @@ def test_what_cannot_be_decoded_is_dropped_and_counted() -> None:
     assert solo.dropped("decode") == 18
 
 
+def default_timeout(solo: Solo) -> int:
+    _, _, deadline = solo.serf.query(b"name", None, solo.now)
+    return deadline - solo.now
+
+
 def test_the_default_timeout_follows_the_formula() -> None:
     solo, _ = started()
-    assert solo.serf.query_timeout_ns() == 3200 * MILLISECOND
+    assert default_timeout(solo) == 3200 * MILLISECOND
     solo.members(7)
     assert solo.serf.alive_count == 9
-    assert solo.serf.query_timeout_ns() == 3200 * MILLISECOND
+    assert default_timeout(solo) == 3200 * MILLISECOND
     solo.member("tenth")
-    assert solo.serf.query_timeout_ns() == 6400 * MILLISECOND
+    assert default_timeout(solo) == 6400 * MILLISECOND

@@ -13,7 +13,7 @@ from gossip._core import (
     retransmit_limit,
     suspicion_k,
     suspicion_min_ns,
-    suspicion_remaining_ns,
+    suspicion_timeout_ns,
 )
 from tests.support.vectors import load
 
@@ -49,18 +49,16 @@ def test_the_shortest_suspicion_is_the_library_s_to_the_nanosecond() -> None:
 
 def test_what_is_left_of_a_suspicion_is_the_library_s_to_the_nanosecond() -> None:
     for row in rows("remaining_suspicion_time"):
-        remaining = suspicion_remaining_ns(
-            row["k"], row["confirmations"], row["elapsed_ns"], row["min_ns"], row["max_ns"]
-        )
-        assert remaining == row["remaining_ns"], row
+        timeout = suspicion_timeout_ns(row["k"], row["confirmations"], row["min_ns"], row["max_ns"])
+        assert timeout - row["elapsed_ns"] == row["remaining_ns"], row
 
 
 @pytest.mark.parametrize(("confirmations", "seconds"), [(0, 24.0), (1, 11.381), (2, 4.0)])
 def test_five_nodes_with_lan_timers_need_so_long(confirmations: int, seconds: float) -> None:
     k = suspicion_k(4, 5)
     shortest = suspicion_min_ns(4, 5, SECOND)
-    remaining = suspicion_remaining_ns(k, confirmations, 0, shortest, 6 * shortest)
-    assert remaining == round(seconds * 1000) * SECOND // 1000
+    timeout = suspicion_timeout_ns(k, confirmations, shortest, 6 * shortest)
+    assert timeout == round(seconds * 1000) * SECOND // 1000
 
 
 def test_awareness_stays_between_zero_and_its_limit() -> None:

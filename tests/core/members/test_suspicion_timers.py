@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gossip._core import Suspicions, suspicion_remaining_ns
+from gossip._core import Suspicions, suspicion_timeout_ns
 
 SECOND = 1_000_000_000
 
@@ -84,6 +84,6 @@ def test_a_confirmation_never_lengthens_a_suspicion_nor_cuts_it_below_the_minimu
     k: int, min_ns: int, times: int, confirmations: int
 ) -> None:
     max_ns = times * min_ns
-    before = suspicion_remaining_ns(k, min(confirmations, k - 1), 0, min_ns, max_ns)
-    after = suspicion_remaining_ns(k, min(confirmations, k - 1) + 1, 0, min_ns, max_ns)
+    before = suspicion_timeout_ns(k, min(confirmations, k - 1), min_ns, max_ns)
+    after = suspicion_timeout_ns(k, min(confirmations, k - 1) + 1, min_ns, max_ns)
     assert min_ns <= after <= before <= max_ns

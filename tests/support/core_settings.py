@@ -26,6 +26,7 @@ TRIALS = {
     "notice_stalls",
     "watches",
     "ask_claimed",
+    "last_call",
 }
 
 SERF_VERSIONS: dict[str, int] = {

@@ -87,49 +87,6 @@ cdef class Awareness:
 
 
 @cython.final
-cdef class Suspicions:
-    """A pool of suspicions."""
-
-    cdef suspicions_t pool
-
-    def __cinit__(self):
-        suspicions_init(&self.pool)
-
-    def __dealloc__(self):
-        suspicions_free(&self.pool)
-
-    def __len__(self) -> int:
-        return self.pool.count
-
-    def start(
-        self, uint32_t row, int32_t k, int64_t min_ns, int64_t max_ns, bytes from_, int64_t now
-    ) -> int:
-        cdef slice_t name = view_of(from_)
-        return suspicion_start(
-            &self.pool, row, k, min_ns, max_ns, name, hash_bytes(0, name.ptr, name.len), now)
-
-    def confirm(self, uint32_t index, bytes from_, int64_t now) -> tuple:
-        """Returns (whether the confirmation counted, the new deadline)."""
-        cdef slice_t name = view_of(from_)
-        cdef suspicion_t* suspicion = suspicion_at(&self.pool, index)
-        cdef bint counted = suspicion_confirm(suspicion, hash_bytes(0, name.ptr, name.len))
-        return bool(counted), max(now, suspicion_deadline(suspicion))
-
-    def deadline(self, uint32_t index) -> int:
-        return suspicion_deadline(suspicion_at(&self.pool, index))
-
-    def accuser(self, uint32_t index) -> bytes:
-        cdef slice_t name = suspicion_accuser(suspicion_at(&self.pool, index))
-        return (<const char*>name.ptr)[:name.len]
-
-    def row(self, uint32_t index) -> int:
-        return suspicion_at(&self.pool, index).row
-
-    def end(self, uint32_t index) -> None:
-        suspicion_end(&self.pool, index)
-
-
-@cython.final
 cdef class TimerHeap:
     """A heap of deadlines."""
 

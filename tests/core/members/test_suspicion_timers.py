@@ -2,76 +2,62 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gossip._core import Suspicions, suspicion_timeout_ns
-
-SECOND = 1_000_000_000
-
-
-def test_a_suspicion_nobody_can_confirm_lasts_the_minimum() -> None:
-    pool = Suspicions()
-    index = pool.start(7, 0, 4 * SECOND, 24 * SECOND, b"a", 100)
-    assert pool.deadline(index) == 100 + 4 * SECOND
-    assert pool.row(index) == 7
-
-
-def test_a_suspicion_starts_at_the_maximum_and_each_new_accuser_shortens_it() -> None:
-    pool = Suspicions()
-    index = pool.start(0, 2, 4 * SECOND, 24 * SECOND, b"a", 0)
-    assert pool.deadline(index) == 24 * SECOND
-    assert pool.confirm(index, b"b", SECOND) == (True, 11_381_000_000)
-    assert pool.confirm(index, b"c", SECOND) == (True, 4 * SECOND)
-
-
-def test_the_accuser_cannot_confirm_nor_anyone_twice() -> None:
-    pool = Suspicions()
-    index = pool.start(0, 2, 4 * SECOND, 24 * SECOND, b"a", 0)
-    assert pool.confirm(index, b"a", 0) == (False, 24 * SECOND)
-    assert pool.confirm(index, b"b", 0)[0]
-    assert pool.confirm(index, b"b", 0) == (False, 11_381_000_000)
-
-
-def test_confirmations_beyond_the_wanted_ones_do_not_count() -> None:
-    pool = Suspicions()
-    index = pool.start(0, 1, SECOND, 6 * SECOND, b"a", 0)
-    assert pool.confirm(index, b"b", 0) == (True, SECOND)
-    assert pool.confirm(index, b"c", 0) == (False, SECOND)
-
-
-def test_a_confirmation_that_comes_late_ends_the_suspicion_at_once() -> None:
-    pool = Suspicions()
-    index = pool.start(0, 1, SECOND, 6 * SECOND, b"a", 0)
-    assert pool.confirm(index, b"b", 5 * SECOND) == (True, 5 * SECOND)
+from gossip._core import suspicion_timeout_ns
+from tests.support import wire
+from tests.support.core_settings import SECOND
+from tests.support.solo import Solo
 
 
 def test_more_confirmations_than_there_is_room_for_are_not_wanted() -> None:
-    pool = Suspicions()
-    index = pool.start(0, 1000, SECOND, 6 * SECOND, b"a", 0)
-    counted = [pool.confirm(index, b"n%d" % number, 0)[0] for number in range(100)]
-    assert counted == [True] * 32 + [False] * 68
-    assert pool.deadline(index) == SECOND
+    solo = Solo.start(suspicion_mult=50)
+    solo.members(60)
+    for number in range(100):
+        solo.hear(wire.suspect(b"peer-0", 1, b"accuser-%d" % number))
+    counted = [event[2] for event in solo.events_of("confirmed")]
+    assert counted == [b"accuser-%d" % number for number in range(1, 33)]
+    solo.run_for(89 * SECOND)  # the minimum is 50 s * log10(61)
+    assert solo.state(b"peer-0") == "suspect"
+    solo.run_for(SECOND)
+    assert solo.state(b"peer-0") == "dead"
 
 
-def test_the_first_accuser_is_remembered_up_to_the_longest_name() -> None:
-    pool = Suspicions()
-    assert pool.accuser(pool.start(0, 1, 1, 2, b"first", 0)) == b"first"
-    assert pool.accuser(pool.start(0, 1, 1, 2, b"", 0)) == b""
-    assert pool.accuser(pool.start(0, 1, 1, 2, b"x" * 4000, 0)) == b"x" * 255
+def test_a_confirmation_that_comes_late_ends_the_suspicion_at_once() -> None:
+    solo = Solo.start(last_call=0)
+    solo.members(4)
+    solo.hear(wire.suspect(b"peer-0", 1, b"a"))
+    solo.run_for(12 * SECOND)
+    assert solo.state(b"peer-0") == "suspect"
+    solo.hear(wire.suspect(b"peer-0", 1, b"b"))
+    solo.run_for(0)
+    assert solo.state(b"peer-0") == "dead"
 
 
-def test_indices_stay_good_while_others_come_and_go() -> None:
-    pool = Suspicions()
-    held = {pool.start(row, 1, 1, 2, b"%d" % row, 0): row for row in range(100)}
-    for index in list(held)[::2]:
-        pool.end(index)
-        del held[index]
-    for row in range(100, 180):
-        held[pool.start(row, 1, 1, 2, b"%d" % row, 0)] = row
-    assert len(pool) == len(held) == 130
-    assert {index: pool.row(index) for index in held} == held
-    assert all(pool.accuser(index) == b"%d" % row for index, row in held.items())
+@pytest.mark.parametrize("accuser", [b"first", b"", b"x" * 255], ids=len)
+def test_the_first_accuser_is_remembered_up_to_the_longest_name(accuser: bytes) -> None:
+    solo = Solo.start()
+    solo.members(4)
+    solo.hear(wire.suspect(b"peer-0", 1, accuser), wire.suspect(b"peer-0", 1, b"second"))
+    solo.hear(wire.dead(b"peer-0", 1, b"third"))
+    assert [event[2] for event in solo.events_of("failed")] == [accuser]
+
+
+def test_suspicions_keep_their_member_and_accuser_while_others_come_and_go() -> None:
+    solo = Solo.start(suspicion_mult=2)
+    peers = solo.members(180)
+    for peer in peers[:100]:
+        solo.hear(wire.suspect(peer.name, 1, b"of-" + peer.name))
+    for peer in peers[:100:2]:
+        solo.hear(peer.alive(2))
+    for peer in peers[100:]:
+        solo.hear(wire.suspect(peer.name, 1, b"of-" + peer.name))
+    solo.run_for(5 * SECOND)
+    failed = sorted((event[1][0], event[2]) for event in solo.events_of("failed"))
+    suspects = peers[1:100:2] + peers[100:]
+    assert failed == sorted((peer.name, b"of-" + peer.name) for peer in suspects)
 
 
 @given(

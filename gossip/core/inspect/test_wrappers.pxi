@@ -70,23 +70,6 @@ cdef class Vivaldi:
 
 
 @cython.final
-cdef class Awareness:
-    """A local health score."""
-
-    cdef awareness_t awareness
-
-    def __cinit__(self, int32_t limit):
-        awareness_init(&self.awareness, limit)
-
-    def apply(self, int32_t delta) -> int:
-        awareness_apply(&self.awareness, delta)
-        return self.awareness.score
-
-    def scale(self, int64_t duration_ns) -> int:
-        return awareness_scale(&self.awareness, duration_ns)
-
-
-@cython.final
 cdef class TimerHeap:
     """A heap of deadlines."""
 

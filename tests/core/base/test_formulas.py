@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from gossip._core import (
-    Awareness,
     push_pull_scale_ns,
     retransmit_limit,
     suspicion_k,
@@ -59,19 +58,3 @@ def test_five_nodes_with_lan_timers_need_so_long(confirmations: int, seconds: fl
     shortest = suspicion_min_ns(4, 5, SECOND)
     timeout = suspicion_timeout_ns(k, confirmations, shortest, 6 * shortest)
     assert timeout == round(seconds * 1000) * SECOND // 1000
-
-
-def test_awareness_stays_between_zero_and_its_limit() -> None:
-    awareness = Awareness(8)
-    assert [awareness.apply(delta) for delta in (-1, 3, 3, 3, -1, -20, 1)] == [0, 3, 6, 7, 6, 0, 1]
-
-
-def test_awareness_scales_a_duration_by_score_plus_one() -> None:
-    awareness = Awareness(8)
-    assert awareness.scale(SECOND) == SECOND
-    awareness.apply(3)
-    assert awareness.scale(SECOND) == 4 * SECOND
-
-
-def test_a_limit_of_one_leaves_no_room_for_a_score() -> None:
-    assert Awareness(1).apply(5) == 0

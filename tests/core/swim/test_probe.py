@@ -197,11 +197,32 @@ def test_a_failure_without_helpers_costs_one() -> None:
     assert (solo.state(target.name), solo.swim.health_score) == ("suspect", 1)
 
 
-def test_the_health_score_stops_at_its_limit() -> None:
-    solo = Solo.start(awareness_max_multiplier=4)
+@pytest.mark.parametrize("limit", [1, 4, 8])
+def test_the_health_score_stops_below_its_limit(limit: int) -> None:
+    solo = Solo.start(awareness_max_multiplier=limit)
     for accused in range(1, 20):
         solo.hear(wire.suspect(b"self", accused, b"someone"))
-    assert solo.swim.health_score == 3
+        assert solo.swim.health_score == min(accused, limit - 1)
+
+
+def test_the_health_score_stops_at_zero() -> None:
+    solo = Solo.start()
+    solo.member("peer")
+    solo.run_for(3 * PROBE_INTERVAL + 2 * ROUND_TRIP)
+    assert (solo.swim.stats()["probes_acked"], solo.swim.health_score) == (3, 0)
+
+
+@pytest.mark.parametrize(("before", "after"), [(3, 6), (6, 7)])
+def test_a_probe_lasts_one_more_interval_for_each_point_and_may_cost_several(
+    before: int, after: int
+) -> None:
+    solo, target = silent_target(health=before)
+    for puppet in solo.puppets.values():
+        puppet.relays = False
+    solo.run_for((before + 1) * PROBE_INTERVAL - 1)
+    assert solo.state(target.name) == "alive"
+    solo.run_for(1)
+    assert (solo.state(target.name), solo.swim.health_score) == ("suspect", after)
 
 
 @pytest.mark.parametrize("late", [PROBE_TIMEOUT + ROUND_TRIP, PROBE_INTERVAL - 1])

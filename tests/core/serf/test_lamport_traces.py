@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gossip._core import LamportClock
+from gossip._core import lamport_plausible
 from tests.support import wire_serf
 from tests.support.core_settings import serf
 from tests.support.solo import Solo
@@ -20,15 +20,15 @@ CEILING = 1 << 62
 
 @pytest.mark.parametrize("number", range(len(CLOCKS)))
 def test_a_lamport_clock_follows_the_recorded_one(number: int) -> None:
-    clock = LamportClock()
+    """The recorded clock starts at 0, and the event clock of a node at 1."""
+    solo = Solo.start(serf=serf())
     for step in CLOCKS[number]:
         if step["op"] == "witness":
-            assert clock.witness(step["value"])
-            assert clock.time() == step["time"]
+            wire_serf.hear(solo, wire_serf.user_event(b"heard", step["value"] + 1))
         elif step["op"] == "increment":
-            assert clock.increment() == step["returns"]
-        else:
-            assert clock.time() == step["returns"]
+            solo.serf.event(b"sent", None, False, solo.now)
+        assert solo.serf.clocks()[1] - 1 == step["time" if step["op"] == "witness" else "returns"]
+    assert solo.dropped("lamport_jump") == 0
 
 
 @pytest.mark.parametrize(
@@ -42,14 +42,18 @@ def test_a_lamport_clock_follows_the_recorded_one(number: int) -> None:
         (2**64 - 3, 2**64 - 2, True),
         (2**64 - 3, 2**64 - 1, False),
         (2**63, 7, True),
+        (CEILING, 7, True),
     ],
 )
 def test_a_time_near_the_end_is_refused_and_the_clock_stays(
     clock: int, seen: int, believed: bool
 ) -> None:
-    lamport = LamportClock(clock)
-    assert lamport.witness(seen) == believed
-    assert lamport.time() == (max(clock, seen + 1) if believed else clock)
+    assert lamport_plausible(clock, seen) == believed
+    if clock <= CEILING:  # no message takes a new node further
+        solo = Solo.start(serf=serf())
+        for time in (clock - 1, seen):
+            wire_serf.hear(solo, wire_serf.user_event(b"heard", time))
+        assert solo.serf.clocks()[1] == (max(clock, seen + 1) if believed else clock)
 
 
 @pytest.mark.parametrize("number", range(len(TRACES)))

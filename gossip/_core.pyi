@@ -99,13 +99,6 @@ class StreamReader:
     def reply_error(self) -> str | None: ...
 
 def encode_stream(envelope: Envelope, message: bytes, *, reply: bool = False) -> bytes: ...
-def decode_stream(
-    data: bytes,
-    *,
-    keys: Iterable[bytes | Cipher | _AEAD] = (),
-    label: bytes = b"",
-    reply: bool = False,
-) -> dict[str, Any]: ...
 
 # state
 

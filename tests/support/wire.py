@@ -14,7 +14,7 @@ from typing import Any
 
 import msgpack
 
-from gossip._core import Envelope, decode_stream
+from gossip._core import Envelope, StreamReader
 
 PING, INDIRECT_PING, ACK, SUSPECT, ALIVE, DEAD, PUSH_PULL, COMPOUND = range(8)
 USER, COMPRESS, ENCRYPT, NACK, CRC, ERR = range(8, 14)
@@ -190,6 +190,16 @@ def read(
     """Every message of a packet the core sent, or `only` one kind; envelopes opened, in order."""
     decoded = envelope(tuple(keys), label).decode(packet)
     return _leaves(decoded if "error" in decoded else decoded["message"], only)
+
+
+def decode_stream(
+    data: bytes, *, keys: Iterable[Any] = (), label: bytes = b"", reply: bool = False
+) -> dict[str, Any]:
+    """One direction of a stream, in the form of the vectors' `decoded`."""
+    reader = StreamReader(Envelope(keys=keys, label=label), reply=reply)
+    reader.feed(data)
+    reader.end()
+    return reader.decoded()
 
 
 def read_stream(

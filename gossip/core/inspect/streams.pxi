@@ -102,11 +102,3 @@ def encode_stream(Envelope envelope not None, bytes message not None, *, bint re
         return slice_bytes(buffer_slice(&out))
     finally:
         buffer_free(&out)
-
-
-def decode_stream(bytes data not None, *, keys=(), bytes label not None=b"", bint reply=False):
-    """Decodes one direction of a stream, in the format of the golden vectors' `decoded`."""
-    reader = StreamReader(Envelope(keys=keys, label=label), reply=reply)
-    reader.feed(data)
-    reader.end()
-    return reader.decoded()

@@ -17,13 +17,13 @@ from gossip._core import (
     NonceSource,
     Swim,
     decode_packet,
-    decode_stream,
     encode_stream,
 )
 from gossip._native.evp import EvpCipher, Library, SystemNonces
 from tests.support import vectors
 from tests.support.solo import Solo
 from tests.support.vectors import Vector
+from tests.support.wire import decode_stream
 
 from .golden import DIALOGUES, comparable, encoded, plain_of, side_of, whole
 

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from gossip import _aead
-from gossip._core import Envelope, decode_packet, decode_stream, encode_stream
+from gossip._core import Envelope, decode_packet, encode_stream
 from gossip._native.evp import EvpCipher, Library, SystemNonces
+from tests.support.wire import decode_stream
 
 KEY = bytes(range(32))
 FAILS = """

@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
-from gossip._core import Envelope, StreamReader, decode_stream, encode_message, encode_stream
+from gossip._core import Envelope, StreamReader, encode_message, encode_stream
 from tests.support import vectors
 from tests.support.vectors import Vector
+from tests.support.wire import decode_stream
 
 from .golden import DIALOGUES, plain_of, side_of
 

@@ -433,11 +433,8 @@ class Swim:
     def stats(self) -> dict[str, int]:
         """Counters and gauges; `dropped_...` count dropped packets and messages, by reason."""
 
-    def tells_run(self, name: bytes) -> bool:
-        """Whether the member reports its generation, as releases from 0.2 on do."""
-
     def run_of(self, name: bytes) -> int:
-        """The member's generation, a random ID of its process; 0 if unknown."""
+        """The member's generation, a random ID of its process; 0 if unknown, as before 0.2."""
 
     def can(self, name: bytes, ability: str) -> bool:
         """Whether a member advertises this capability; see core/members/capabilities.pxi."""

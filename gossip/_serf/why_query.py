@@ -2,7 +2,7 @@
 member, or whether it can connect to the sender.
 
 Other implementations do not know this query. So it is only sent to members that run release 0.2 or
-later. These are recognized by `Swim.tells_run`: they announce a generation, a number that changes
+later. These are recognized by `Swim.run_of`: they announce a generation, a number that changes
 with each restart.
 """
 

@@ -439,7 +439,7 @@ class SerfLayer(Layer[Query]):
     ) -> dict[str, Testimony]:
         """Sends a `why` query to those of the named members that support it; returns their
         responses by name."""
-        capable = [name for name in names if self._driver.core.tells_run(encode_name(name))]
+        capable = [name for name in names if self._driver.core.run_of(encode_name(name))]
         payload = why_query.encode_request(about=about, call="" if about else self.name)
         queries = [
             self.send_query(QueryParams(why_query.QUERY, payload, nodes=batch, timeout=timeout))

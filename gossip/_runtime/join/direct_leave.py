@@ -101,7 +101,7 @@ class Leave:
         return call is not None and call.done() and call.exception() is None
 
     def _supports_direct_leave(self, member: Member) -> bool:
-        return self._driver.core.tells_run(encode_name(member.name))
+        return self._driver.core.run_of(encode_name(member.name)) != 0
 
     def _others(self) -> list[Member] | None:
         """The other live members; None if there are too many to dial, or the node is closed."""

@@ -658,14 +658,6 @@ cdef class Swim:
         names = {row[0] for row in self._list_rows(rows, count)}
         return position, names if reached else None
 
-    def tells_run(self, bytes name):
-        cdef slice_t name_ = view_of(name)
-        cdef swim_t* s = self._acquire()
-        cdef uint32_t index = find_row(s, name_)
-        cdef bint told = index != NONE and row_at(s, index).run != 0
-        self._release()
-        return bool(told)
-
     def run_of(self, bytes name):
         cdef slice_t name_ = view_of(name)
         cdef swim_t* s = self._acquire()

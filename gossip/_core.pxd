@@ -280,9 +280,9 @@ cdef bint swim_serf_gauges(swim_t* s, serf_gauges_t* gauges) noexcept nogil
 cdef void swim_block(swim_t* s) noexcept nogil
 cdef void swim_unblock(swim_t* s, int64_t now_ns, batch_t* out) noexcept nogil
 cdef uint64_t swim_messages(const swim_t* s) noexcept nogil
-cdef void rng_start(rng_t* rng, uint64_t seed) noexcept nogil
-cdef uint64_t rng_draw(rng_t* rng) noexcept nogil
-cdef uint32_t rng_pick(rng_t* rng, uint32_t n) noexcept nogil
+cdef void rng_seed(rng_t* rng, uint64_t seed) noexcept nogil
+cdef double rng_unit(rng_t* rng) noexcept nogil
+cdef uint32_t rng_below(rng_t* rng, uint32_t n) noexcept nogil
 
 # These functions may be called from any thread without the lock. The two change counters only grow.
 cdef uint64_t swim_member_changes(swim_t* s) noexcept nogil

@@ -16,8 +16,8 @@ from gossip._core cimport (
     gossip_count,
     gossip_read,
     hash_bytes,
-    rng_pick,
-    rng_start,
+    rng_below,
+    rng_seed,
     rng_t,
     swim_member_changes,
     swim_record_changes,
@@ -142,7 +142,7 @@ cdef size_t draw(cached_t* answer, const uint8_t* packet, rng_t* rng, uint8_t* o
     answer.draws += 1
     while count < answer.wanted:
         record = &answer.records[count]
-        i = rng_pick(rng, answer.count - count)
+        i = rng_below(rng, answer.count - count)
         record[0], record[i] = record[i], record[0]
         record.brings = record.extra and record.named[0] != answer.draws
         room -= record.size
@@ -238,7 +238,7 @@ cdef class Repeater:
 
     def __cinit__(self, Swim core not None, uint64_t secret, uint64_t seed):
         self.core, self.secret = core, secret
-        rng_start(&self.rng, seed)
+        rng_seed(&self.rng, seed)
         pthread_mutex_init(&self.lock, NULL)
 
     def __dealloc__(self):

@@ -36,7 +36,7 @@ cdef class Engine:
         w.mtu = 65536
         w.capacity = capacity
         w.free_pipe = NONE
-        rng_start(&w.rng, seed)
+        rng_seed(&w.rng, seed)
         w.nodes = <node_t*>calloc(max(capacity, 1), sizeof(node_t))
         w.trace = <uint8_t*>malloc(TRACE_BYTES) if traced else NULL
         if w.nodes == NULL or (traced and w.trace == NULL):

@@ -126,7 +126,7 @@ cdef void send_parcel(world_t* w, uint32_t source, const addr_t* to, const uint8
         return
     at = travel(w, source, target, at) + late_ns
     if happens(w, w.reordered):
-        at += <int64_t>(unit(w) * <double>w.reorder_ns)
+        at += <int64_t>(rng_unit(&w.rng) * <double>w.reorder_ns)
     plan(w, at, SIM_ARRIVAL, slot, NONE, 0, parcel)
 
 
@@ -138,4 +138,4 @@ cdef void send_datagram(world_t* w, uint32_t source, slot_t* packet) noexcept no
         send_parcel(w, source, &packet.peer, packet.data, packet.len, 0)
     if happens(w, w.replays):
         send_parcel(w, source, &packet.peer, packet.data, packet.len,
-                    <int64_t>(unit(w) * <double>REPLAY_NS))
+                    <int64_t>(rng_unit(&w.rng) * <double>REPLAY_NS))

@@ -284,7 +284,7 @@ cdef void write_stream(world_t* w, uint32_t node, const command_t* command) noex
         reset_both_ends(w, place[0])
         return
     while at < size:
-        part = 1 + rng_pick(&w.rng, size - at) if w.pieces else size - at
+        part = 1 + rng_below(&w.rng, size - at) if w.pieces else size - at
         parcel = parcel_new(w, &command.bytes.data[at], part, &w.nodes[node].address)
         if parcel == NULL:
             w.failed = True

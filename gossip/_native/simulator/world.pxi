@@ -197,21 +197,16 @@ cdef struct world_t:
     bint failed                 # out of memory
 
 
-cdef inline double unit(world_t* w) noexcept nogil:
-    """A uniform random number in [0, 1)."""
-    return <double>(rng_draw(&w.rng) >> 11) * (1.0 / 9007199254740992.0)
-
-
 cdef inline bint happens(world_t* w, double probability) noexcept nogil:
-    return probability > 0 and unit(w) < probability
+    return probability > 0 and rng_unit(&w.rng) < probability
 
 
 cdef int64_t delay_of(world_t* w, const delay_t* delay) noexcept nogil:
     cdef int64_t span = delay.high_ns - delay.low_ns
     if delay.kind == DELAY_EXPONENTIAL:
-        return delay.low_ns + <int64_t>(-log(1.0 - unit(w)) * <double>delay.high_ns)
+        return delay.low_ns + <int64_t>(-log(1.0 - rng_unit(&w.rng)) * <double>delay.high_ns)
     if delay.kind == DELAY_UNIFORM and span > 0:
-        return delay.low_ns + <int64_t>(unit(w) * <double>span)
+        return delay.low_ns + <int64_t>(rng_unit(&w.rng) * <double>span)
     return delay.low_ns
 
 

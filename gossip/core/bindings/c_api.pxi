@@ -97,11 +97,6 @@ cdef bint swim_may_move(const swim_t* s, const addr_t* local) noexcept nogil:
     return s.table.order_count <= 1 and not loopback and not addr_same_ip(local, &s.address)
 
 
-cdef bint swim_pop_command(swim_t* s, command_t* command) noexcept nogil:
-    """Pops the oldest stream command. Free its bytes with `command_free`."""
-    return command_pop(s, command)
-
-
 cdef void command_free(command_t* command) noexcept nogil:
     buffer_free(&command.bytes)
 
@@ -316,18 +311,3 @@ cdef bint swim_serf_gauges(swim_t* s, serf_gauges_t* gauges) noexcept nogil:
     gauges.count = serf.table.count
     gauges.pruned = serf.stats[SERF_PRUNED]
     return True
-
-
-# --- random numbers -----------------------------------------------------------------------------
-
-cdef void rng_start(rng_t* rng, uint64_t seed) noexcept nogil:
-    rng_seed(rng, seed)
-
-
-cdef uint64_t rng_draw(rng_t* rng) noexcept nogil:
-    return rng_u64(rng)
-
-
-cdef uint32_t rng_pick(rng_t* rng, uint32_t n) noexcept nogil:
-    """A uniform random number in [0, n)."""
-    return rng_below(rng, n)

@@ -175,7 +175,7 @@ cdef void free_swim(swim_t* s) noexcept:
     silence_free(&s.silence, s.identities)
     heal_clear(s)
     free(s.heal)
-    while command_pop(s, &command):
+    while swim_pop_command(s, &command):
         buffer_free(&command.bytes)
     free(s.commands.ring)
     events_free(&s.events, s.identities)

@@ -368,7 +368,7 @@ cdef class Swim:
         cdef bint more
         commands = []
         while True:
-            more = command_pop(self._acquire(), &command)
+            more = swim_pop_command(self._acquire(), &command)
             self._release()
             if not more:
                 return commands

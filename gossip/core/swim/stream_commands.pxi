@@ -25,8 +25,8 @@ cdef command_t* command_push(swim_t* s, uint8_t kind, uint32_t stream) noexcept 
     return command
 
 
-cdef bint command_pop(swim_t* s, command_t* command) noexcept nogil:
-    """Moves the oldest command out; the caller then owns its bytes."""
+cdef bint swim_pop_command(swim_t* s, command_t* command) noexcept nogil:
+    """Moves the oldest command out; the caller must free its bytes with `command_free`."""
     cdef commands_t* commands = &s.commands
     if commands.count == 0:
         return False

@@ -90,11 +90,15 @@ cdef struct command_t:   # tells the driver to open, write to or close a stream
     addr_t peer
     buffer_t bytes
 
-cdef enum:               # member states, numbered as on the wire
-    MEMBER_ALIVE
-    MEMBER_SUSPECT
-    MEMBER_DEAD
-    MEMBER_LEFT
+cdef enum:                      # states of members
+    STATE_ALIVE = 0             # the wire's numbers (protocol §10.3)
+    STATE_SUSPECT = 1
+    STATE_DEAD = 2
+    STATE_LEFT = 3
+    STATE_PENDING = 4           # in the table, but not a member until accept_member decides
+    STATE_REFUSED = 5           # refused by accept_member
+    STATES
+    STATE_UNKNOWN = 255         # not in the table
 
 cdef enum EventViewKind:      # member events; the other kinds are named only in Python
     VIEW_JOINED
@@ -121,12 +125,13 @@ cdef enum SerfEventViewKind:      # Serf's events; the first four are memberlist
     VIEW_FLAPPED
     VIEW_USER_EVENT
 
-cdef enum:               # statuses of Serf's members
-    SERF_STATUS_NONE
-    SERF_STATUS_ALIVE
-    SERF_STATUS_LEAVING
-    SERF_STATUS_LEFT
-    SERF_STATUS_FAILED
+cdef enum:                      # Serf's statuses, as the wire numbers them (Serf §4)
+    STATUS_NONE = 0
+    STATUS_ALIVE = 1
+    STATUS_LEAVING = 2
+    STATUS_LEFT = 3
+    STATUS_FAILED = 4
+    STATUSES = 5
 
 cdef struct event_view_t:  # the part of an event that C drivers read
     uint8_t kind         # memberlist's event kind

@@ -148,7 +148,7 @@ cdef void check_self(world_t* w, uint32_t number, const member_view_t* seen,
                      const gauges_t* gauges) noexcept nogil:
     cdef node_t* node = &w.nodes[number]
     cdef uint32_t incarnation
-    if not (seen.state == MEMBER_ALIVE or (seen.state == MEMBER_LEFT and gauges.leaving)):
+    if not (seen.state == STATE_ALIVE or (seen.state == STATE_LEFT and gauges.leaving)):
         broken(w, BROKEN_SELF, number, number, NULL, seen)
     if gauges.incarnation < node.incarnation:
         broken(w, BROKEN_OWN_INCARNATION, number, number, NULL, seen)
@@ -174,7 +174,7 @@ cdef void check_change(world_t* w, uint32_t node, uint32_t about, const shadow_t
     cdef bint moved = before.slot != slot
     cdef bint newer = seen.incarnation > before.incarnation
     # Within one tick a node may forget a long-dead member and learn of it again from a peer.
-    cdef bint forgotten = (before.state >= MEMBER_DEAD and seen.since_ns == now
+    cdef bint forgotten = (before.state >= STATE_DEAD and seen.since_ns == now
                            and now - before.since_ns > w.forget_ns)
     if before.told_by != w.nodes[node].looks and not before.erased and (
             moved or before.state != seen.state or before.since_ns != seen.since_ns):
@@ -183,9 +183,9 @@ cdef void check_change(world_t* w, uint32_t node, uint32_t about, const shadow_t
         return
     if seen.incarnation < before.incarnation:
         broken(w, BROKEN_INCARNATION, node, about, before, seen)
-    elif before.state >= MEMBER_DEAD and seen.state != before.state:
+    elif before.state >= STATE_DEAD and seen.state != before.state:
         broken(w, BROKEN_RESURRECTION, node, about, before, seen)
-    elif before.state == MEMBER_SUSPECT and seen.state == MEMBER_ALIVE:
+    elif before.state == STATE_SUSPECT and seen.state == STATE_ALIVE:
         broken(w, BROKEN_REFUTATION, node, about, before, seen)
     elif before.fingerprint != seen.fingerprint:
         broken(w, BROKEN_META, node, about, before, seen)
@@ -207,7 +207,7 @@ cdef void check_row(world_t* w, uint32_t node, uint32_t about, const member_view
     said = match_self_claim(w, about, seen.incarnation, seen.fingerprint)
     if said == 0:
         broken(w, BROKEN_UNKNOWN_INCARNATION, node, about, before, seen)
-    elif said == 1 and seen.state == MEMBER_ALIVE:
+    elif said == 1 and seen.state == STATE_ALIVE:
         broken(w, BROKEN_UNKNOWN_META, node, about, before, seen)
     if seen.since_ns > now:
         broken(w, BROKEN_FUTURE, node, about, before, seen)
@@ -233,7 +233,7 @@ cdef void check_forgotten(world_t* w, uint32_t number, int64_t now) noexcept nog
         shadow = &node.shadows[about]
         if shadow.look == 0 or shadow.look == node.looks:
             continue
-        if shadow.state < MEMBER_DEAD or now - shadow.since_ns <= w.forget_ns:
+        if shadow.state < STATE_DEAD or now - shadow.since_ns <= w.forget_ns:
             broken(w, BROKEN_FORGOTTEN, number, about, shadow, NULL)
         serf = shadow.serf                       # Serf remembers the member for longer
         memset(shadow, 0, sizeof(shadow_t))
@@ -251,7 +251,7 @@ cdef void check_sums(world_t* w, uint32_t node, const gauges_t* gauges,
             broken(w, BROKEN_COUNTS, node, node, NULL, NULL)
     if sum_ != gauges.order:
         broken(w, BROKEN_COUNTS, node, node, NULL, NULL)
-    if (gauges.suspicions != rows[MEMBER_SUSPECT]
+    if (gauges.suspicions != rows[STATE_SUSPECT]
             or gauges.suspicion_timers != gauges.suspicions):
         broken(w, BROKEN_SUSPICIONS, node, node, NULL, NULL)
     for state in range(3):
@@ -298,13 +298,13 @@ cdef void check_node(world_t* w, uint32_t number) noexcept nogil:
 cdef bint may_follow(uint8_t kind, uint8_t told) noexcept nogil:
     """Whether an event of this kind is valid after the member's last reported state. `told` is that
     state plus 1, or 0 if none was reported."""
-    cdef bint gone = told == MEMBER_DEAD + 1 or told == MEMBER_LEFT + 1
+    cdef bint gone = told == STATE_DEAD + 1 or told == STATE_LEFT + 1
     if kind == VIEW_JOINED:
         return told == 0 or gone
     if kind == VIEW_UPDATED or kind == VIEW_SUSPECTED:
-        return told == MEMBER_ALIVE + 1
+        return told == STATE_ALIVE + 1
     if kind == VIEW_CONFIRMED or kind == VIEW_REFUTED:
-        return told == MEMBER_SUSPECT + 1
+        return told == STATE_SUSPECT + 1
     return told != 0 and not gone                # failed, left
 
 
@@ -317,13 +317,13 @@ cdef void check_member_event(world_t* w, uint32_t node, uint32_t about,
         broken(w, BROKEN_TRANSITION, node, about, shadow, NULL)
     shadow.told_by = w.nodes[node].looks + 1
     if kind == VIEW_JOINED or kind == VIEW_REFUTED:
-        shadow.told = MEMBER_ALIVE + 1
+        shadow.told = STATE_ALIVE + 1
     elif kind == VIEW_SUSPECTED:
-        shadow.told = MEMBER_SUSPECT + 1
+        shadow.told = STATE_SUSPECT + 1
     elif kind == VIEW_FAILED:
-        shadow.told = MEMBER_DEAD + 1
+        shadow.told = STATE_DEAD + 1
     elif kind == VIEW_LEFT:
-        shadow.told = MEMBER_LEFT + 1
+        shadow.told = STATE_LEFT + 1
 
 
 cdef bint is_reached(world_t* w, uint32_t number) noexcept nogil:
@@ -357,10 +357,10 @@ cdef bint agrees(const world_t* w, uint32_t number) noexcept nogil:
     cdef member_view_t seen
     cdef uint32_t row, about, alive = 0, up = 0
     for row in range(swim_rows(node.swim)):
-        if not swim_row(node.swim, row, &seen) or seen.state >= MEMBER_DEAD:
+        if not swim_row(node.swim, row, &seen) or seen.state >= STATE_DEAD:
             continue
         about = node_at(w, slot_of(&seen.address))
-        if (seen.state != MEMBER_ALIVE or about == NONE or not w.nodes[about].up
+        if (seen.state != STATE_ALIVE or about == NONE or not w.nodes[about].up
                 or w.nodes[about].leaving or w.nodes[about].slot != slot_of(&seen.address)):
             return False
         swim_gauges(w.nodes[about].swim, &gauges)

@@ -4,7 +4,7 @@
 # up for Serf as well.
 
 cdef bint is_present(uint8_t status) noexcept nogil:
-    return status == SERF_STATUS_ALIVE or status == SERF_STATUS_LEAVING
+    return status == STATUS_ALIVE or status == STATUS_LEAVING
 
 
 cdef bint fingerprints_add(world_t* w, fingerprints_t* fingerprints,
@@ -45,7 +45,7 @@ cdef bint serf_may_follow(uint8_t kind, uint8_t status) noexcept nogil:
     if kind == VIEW_SERF_UPDATED or kind == VIEW_SERF_FAILED:
         return is_present(status)
     if kind == VIEW_SERF_LEFT:                   # a failed member can also change to left
-        return status != 0 and status != SERF_STATUS_LEFT
+        return status != 0 and status != STATUS_LEFT
     return status != 0                           # reaped, flapped
 
 
@@ -88,7 +88,7 @@ cdef void check_status(world_t* w, uint32_t node, uint32_t about,
         broken(w, BROKEN_SERF_EVENTS, node, about, shadow, NULL)
     if about == node:                            # a leaving node lists itself as left
         return
-    up = shadow.look == looker.looks and shadow.state < MEMBER_DEAD
+    up = shadow.look == looker.looks and shadow.state < STATE_DEAD
     if present != up:
         broken(w, BROKEN_STATUS, node, about, shadow, NULL)
     elif up and seen.fingerprint != shadow.fingerprint:
@@ -102,7 +102,7 @@ cdef void check_no_member_missing(world_t* w, uint32_t number, uint32_t present)
     cdef uint32_t about, up = 1                  # itself
     for about in range(w.count):
         up += (about != number and node.shadows[about].look == node.looks
-               and node.shadows[about].state < MEMBER_DEAD)
+               and node.shadows[about].state < STATE_DEAD)
     if up != present:
         broken(w, BROKEN_STATUS, number, number, NULL, NULL)
 
@@ -131,7 +131,7 @@ cdef void check_serf(world_t* w, uint32_t number) noexcept nogil:
             broken(w, BROKEN_CLOCK, number, number, NULL, NULL)
         node.clocks[at] = gauges.clocks[at]
     if not gauges.pruned and not node.leaving:
-        check_no_member_missing(w, number, rows[SERF_STATUS_ALIVE] + rows[SERF_STATUS_LEAVING])
+        check_no_member_missing(w, number, rows[STATUS_ALIVE] + rows[STATUS_LEAVING])
 
 
 # --- agreement ----------------------------------------------------------------------------------
@@ -149,7 +149,7 @@ cdef bint serf_agrees(const world_t* w, uint32_t number) noexcept nogil:
         if not swim_serf_row(swim, row, &seen) or not is_present(seen.status):
             continue
         about = node_at(w, slot_of(&seen.address))
-        if (seen.status != SERF_STATUS_ALIVE or about == NONE or not w.nodes[about].up
+        if (seen.status != STATUS_ALIVE or about == NONE or not w.nodes[about].up
                 or w.nodes[about].leaving
                 or swim_fingerprint(w.nodes[about].swim) != seen.fingerprint):
             return False

@@ -5,8 +5,6 @@
 assert <int>VIEW_JOINED == <int>EVENT_JOINED and <int>VIEW_LEFT == <int>EVENT_LEFT
 assert <int>VIEW_CONFLICT == <int>EVENT_CONFLICT
 assert <int>VIEW_USER_EVENT - <int>VIEW_REAPED == <int>EVENT_USER_EVENT - <int>EVENT_REAPED
-assert <int>SERF_STATUS_ALIVE == <int>STATUS_ALIVE and <int>SERF_STATUS_FAILED == <int>STATUS_FAILED
-assert <int>MEMBER_ALIVE == <int>STATE_ALIVE and <int>MEMBER_LEFT == <int>STATE_LEFT
 
 
 cdef void swim_enter(swim_t* s, int64_t now_ns, batch_t* out) noexcept nogil:

@@ -29,16 +29,6 @@
 #   - A name that waits for accept_member, or was refused by it, is not a member. Every claim about
 #     such a name is ignored until accept_member accepts it.
 
-cdef enum State:
-    STATE_ALIVE = 0             # the wire's numbers (protocol §10.3)
-    STATE_SUSPECT = 1
-    STATE_DEAD = 2
-    STATE_LEFT = 3
-    STATE_PENDING = 4           # in the table, but not a member until accept_member decides
-    STATE_REFUSED = 5           # refused by accept_member
-    STATES
-    STATE_UNKNOWN = 255         # not in the table
-
 cdef enum Claim:
     CLAIM_ALIVE
     CLAIM_SUSPECT
@@ -72,7 +62,7 @@ cdef enum:
     ABOUT_ANOTHER = 1 << 0
     ABOUT_SELF = 1 << 1
     ABOUT_LEAVING = 1 << 2      # about this node, which is leaving
-    FACT_ALIVE = 1 << 3         # the state in our table; in the order of State
+    FACT_ALIVE = 1 << 3         # the state in our table; in the order of STATE_
     FACT_UNKNOWN = 1 << 9
     RELATION_OLDER = 1 << 10    # the claim's incarnation against the table's; unknown counts as 0
     RELATION_EQUAL = 1 << 11

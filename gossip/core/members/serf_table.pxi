@@ -4,14 +4,6 @@
 # It is separate from memberlist's table because it remembers failed members longer, for a day. It
 # only stores; members.pxi has the logic. A row number is valid until the row is removed.
 
-cdef enum:                      # statuses, as the wire numbers them (Serf §4)
-    STATUS_NONE = 0
-    STATUS_ALIVE = 1
-    STATUS_LEAVING = 2
-    STATUS_LEFT = 3
-    STATUS_FAILED = 4
-    STATUSES = 5
-
 cdef enum:
     STATE_LEAVING = STATES  # state shown for a member with a leave intent
 

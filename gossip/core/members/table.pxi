@@ -30,7 +30,7 @@ cdef struct member_t:
     uint32_t number             # of the row
     uint32_t incarnation
     uint32_t suspicion          # index in the suspicions, or NONE
-    uint8_t state               # State
+    uint8_t state               # a STATE_ constant
     uint8_t sure                # `table_t.doubts` when it was last reported alive by a peer
     uint16_t flags
     int64_t state_change_ns

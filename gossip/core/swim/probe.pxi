@@ -91,15 +91,11 @@ cdef void send_ping_and_suspicion(swim_t* s, member_t* row) noexcept nogil:
     cdef uint8_t[CLAIM_BYTES_MAX] bytes
     cdef writer_t writer = writer_of(bytes, CLAIM_BYTES_MAX)
     cdef ping_t ping
-    cdef claim_t claim
+    cdef claim_t claim = accusation_of(s, identity_name(row.identity), row.incarnation)
     pack_clear(s.pack)
     own_ping(s, s.probe.sequence, identity_name(row.identity), &ping)
     encode_ping(&writer, &ping)
     pack_message(s.pack, -1, writer_slice(&writer))
-    memset(&claim, 0, sizeof(claim))
-    claim.incarnation = row.incarnation
-    claim.node = identity_name(row.identity)
-    claim.from_ = identity_name(s.identity)
     writer = writer_of(bytes, CLAIM_BYTES_MAX)
     encode_suspect(&writer, &claim)
     pack_message(s.pack, -1, writer_slice(&writer))
@@ -340,11 +336,7 @@ cdef void probe_succeeds(swim_t* s, bint late) noexcept nogil:
 
 cdef void suspect_member(swim_t* s, const identity_t* member, uint32_t incarnation,
                          uint8_t cause) noexcept nogil:
-    cdef claim_t claim
-    memset(&claim, 0, sizeof(claim))
-    claim.incarnation = incarnation
-    claim.node = identity_name(member)
-    claim.from_ = identity_name(s.identity)
+    cdef claim_t claim = accusation_of(s, identity_name(member), incarnation)
     claim.cause = cause
     handle_suspect(s, &claim)
 

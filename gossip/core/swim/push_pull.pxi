@@ -363,14 +363,11 @@ cdef void merge_node(swim_t* s, const push_node_t* node) noexcept nogil:
     if node.state == STATE_ALIVE:
         handle_alive(s, &alive)
         return
-    memset(&claim, 0, sizeof(claim))
-    claim.incarnation = node.incarnation
-    claim.node = node.name
     if node.state == STATE_LEFT:
-        claim.from_ = node.name
+        claim = leave_of(node.name, node.incarnation)
         handle_dead(s, &claim, 0)
     elif node.state == STATE_SUSPECT or node.state == STATE_DEAD:
-        claim.from_ = identity_name(s.identity)
+        claim = accusation_of(s, node.name, node.incarnation)
         handle_suspect(s, &claim)
 
 

@@ -157,12 +157,9 @@ cdef bint write_repair_claim(swim_t* s, const member_t* row, writer_t* writer) n
     elif row.state == STATE_LEFT:
         write_gone(writer, identity_name(row.identity), row.incarnation)
     elif row.state == STATE_DEAD:
-        memset(&claim, 0, sizeof(claim))
-        claim.incarnation = row.incarnation
-        claim.node = identity_name(row.identity)
+        claim = accusation_of(s, identity_name(row.identity), row.incarnation)
         if row.flags & MEMBER_ACCUSED and (s.now_ns - row.state_change_ns
                                            < REPAIR_CRASH_PROBES * s.settings.probe_interval_ns):
-            claim.from_ = identity_name(s.identity)
             claim.cause = CAUSE_CRASHED
             encode_dead(writer, &claim)
         else:

@@ -20,13 +20,9 @@ cdef void notify_suspect(swim_t* s, const member_t* row) noexcept nogil:
     was lost."""
     cdef uint8_t[CLAIM_BYTES_MAX] bytes
     cdef writer_t writer = writer_of(bytes, CLAIM_BYTES_MAX)
-    cdef claim_t claim
+    cdef claim_t claim = accusation_of(s, identity_name(row.identity), row.incarnation)
     cdef addr_t to
     identity_addr_t(row.identity, &to)
-    memset(&claim, 0, sizeof(claim))
-    claim.incarnation = row.incarnation
-    claim.node = identity_name(row.identity)
-    claim.from_ = identity_name(s.identity)
     encode_suspect(&writer, &claim)
     send_directed(s, &to, &writer, False)
 
@@ -68,10 +64,7 @@ cdef void suspicion_fires(swim_t* s, uint32_t suspicion, int64_t deadline) noexc
         return
     entry.timer = -1
     s.stats[STAT_SUSPICIONS_UNCONFIRMED] += suspicion_wants(entry)
-    memset(&claim, 0, sizeof(claim))
+    claim = accusation_of(s, identity_name(row.identity), row.incarnation)
     if s.settings.crash_evidence:
         claim.cause = CAUSE_SILENT if entry.crashed_ns == NEVER_NS else CAUSE_CRASHED
-    claim.incarnation = row.incarnation
-    claim.node = identity_name(row.identity)
-    claim.from_ = identity_name(s.identity)
     handle_dead(s, &claim, 0)

@@ -48,17 +48,13 @@ cdef uint32_t request_leave(swim_t* s) noexcept nogil:
 
 cdef void begin_leave(swim_t* s, uint32_t request) noexcept nogil:
     """Leave the pool. The request completes when the broadcast has finished (protocol §21)."""
-    cdef claim_t claim
+    cdef claim_t claim = leave_of(identity_name(s.identity), s.incarnation)
     if s.leaving:
         request_fail(s, request, b"already leaving")
         return
     s.leaving = True
     probe_retire(s)
     on_leave(s)
-    memset(&claim, 0, sizeof(claim))
-    claim.incarnation = s.incarnation
-    claim.node = identity_name(s.identity)
-    claim.from_ = claim.node
     s.leave_request = request
     handle_dead(s, &claim, request if others_up(s) else 0)
     end_leave_if_alone(s)

@@ -68,11 +68,7 @@ cdef void retire_previous_generation(swim_t* s, uint32_t incarnation, bint faile
 cdef void move_member(swim_t* s, uint32_t index, alive_t alive) noexcept nogil:
     """Replace a member's old generation with the new one at another address."""
     cdef member_t* row = row_at(s, index)
-    cdef claim_t claim
-    memset(&claim, 0, sizeof(claim))
-    claim.incarnation = row.incarnation
-    claim.node = alive.node
-    claim.from_ = claim.node
+    cdef claim_t claim = leave_of(alive.node, row.incarnation)
     if is_up(row):
         handle_dead(s, &claim, 0)
     elif row.state == STATE_DEAD:

@@ -31,17 +31,11 @@ assert len(_FAULT_NAMES) == FAULTS
 FAULT_TEXTS_BY_NAME = {name: FAULT_TEXTS[i].decode() for i, name in enumerate(_FAULT_NAMES)}
 
 
-cdef bytes bytes_of(slice_t view):
-    if view.len == 0:
-        return b""
-    return (<const char*>view.ptr)[:view.len]
-
-
 cdef tuple member_tuple(identity_t* identity, uint8_t state, uint32_t incarnation,
                         int64_t since_ns, bint silent, bint unstable):
-    return (bytes_of(identity_name(identity)), bytes_of(identity_addr(identity)), identity.port,
-            bytes_of(identity_meta(identity)), (<const char*>identity.vsn)[:6], state,
-            incarnation, since_ns, silent, unstable)
+    return (slice_bytes(identity_name(identity)), slice_bytes(identity_addr(identity)),
+            identity.port, slice_bytes(identity_meta(identity)), (<const char*>identity.vsn)[:6],
+            state, incarnation, since_ns, silent, unstable)
 
 
 cdef tuple row_tuple(member_t* row):
@@ -57,9 +51,9 @@ cdef tuple names_of(slice_t data):
     lost, regained = [], []
     while cursor_u8(&cursor, &back) and cursor_u8(&cursor, &length) \
             and cursor_slice(&cursor, length, &name):
-        lost.append(bytes_of(name))
+        lost.append(slice_bytes(name))
         if back:
-            regained.append(bytes_of(name))
+            regained.append(slice_bytes(name))
     return (lost, regained)
 
 
@@ -141,5 +135,5 @@ cdef tuple command_tuple(command_t* command):
     if command.kind == COMMAND_OPEN:
         return (name, command.stream, addr_bytes(&command.peer), command.peer.port)
     if command.kind == COMMAND_WRITE:
-        return (name, command.stream, bytes_of(buffer_slice(&command.bytes)))
+        return (name, command.stream, slice_bytes(buffer_slice(&command.bytes)))
     return (name, command.stream)

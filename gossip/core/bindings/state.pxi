@@ -63,10 +63,10 @@ cdef list list_rows(buffer_t* rows):
         cursor_slice(&c, row.value_len, &value)
         writer = writer_of(stamp, STAMP_BYTES)
         put_stamp(&writer, row.stamp)
-        listed.append((bytes_of(name), bytes_of(key),
-                       bytes_of(value) if row.kind == RECORD_VALUE else None,
+        listed.append((slice_bytes(name), slice_bytes(key),
+                       slice_bytes(value) if row.kind == RECORD_VALUE else None,
                        bool(row.failed), row.index,
-                       b"" if row.kind == RECORD_GONE else bytes_of(writer_slice(&writer))))
+                       b"" if row.kind == RECORD_GONE else slice_bytes(writer_slice(&writer))))
     return listed
 
 
@@ -191,7 +191,7 @@ cdef class Records:
             name.ptr = old
         self.swim._release()
         if result != WRITE_OK and result != WRITE_UNKNOWN:
-            text = _WRITE_ERRORS[result].format(bytes_of(name).decode(errors="backslashreplace"))
+            text = _WRITE_ERRORS[result].format(slice_bytes(name).decode(errors="backslashreplace"))
             too_long = WRITE_KEY_LONG, WRITE_VALUE_LONG, WRITE_VALUE_OLD
             if result == WRITE_CLOCK:
                 raise PermissionError(text)

@@ -249,7 +249,7 @@ cdef class Swim:
         packets = []
         for i in range(self.out.count):
             slot = &self.out.slots[i]
-            packets.append((bytes_of(slice_of(slot.data, slot.len)), addr_bytes(&slot.peer),
+            packets.append((slice_bytes(slice_of(slot.data, slot.len)), addr_bytes(&slot.peer),
                             slot.peer.port))
         self.out.count = 0
         self.out.used = 0

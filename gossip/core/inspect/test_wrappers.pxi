@@ -197,12 +197,10 @@ cdef class MemberTable:
     def row(self, uint32_t row) -> tuple:
         """(name, addr, port, meta, vsn, state, since)"""
         cdef member_t* member = table_row(&self.table, row)
-        cdef slice_t name = identity_name(member.identity)
-        cdef slice_t addr = identity_addr(member.identity)
-        cdef slice_t meta = identity_meta(member.identity)
         return (
-            (<const char*>name.ptr)[:name.len], (<const char*>addr.ptr)[:addr.len],
-            member.identity.port, (<const char*>meta.ptr)[:meta.len] if meta.len else b"",
+            slice_bytes(identity_name(member.identity)),
+            slice_bytes(identity_addr(member.identity)), member.identity.port,
+            slice_bytes(identity_meta(member.identity)),
             (<const char*>member.identity.vsn)[:6], member.state, member.state_change_ns,
         )
 

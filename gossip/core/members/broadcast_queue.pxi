@@ -131,17 +131,11 @@ cdef inline size_t broadcast_size(const broadcast_t* item) noexcept nogil:
 
 
 cdef inline slice_t broadcast_payload(const broadcast_t* item) noexcept nogil:
-    cdef slice_t payload
-    payload.ptr = <const uint8_t*>item + sizeof(broadcast_t)
-    payload.len = item.length
-    return payload
+    return slice_of(<const uint8_t*>item + sizeof(broadcast_t), item.length)
 
 
 cdef slice_t broadcast_name(const broadcast_t* item) noexcept nogil:
-    cdef slice_t name
-    name.ptr = <const uint8_t*>item + sizeof(broadcast_t) + item.length
-    name.len = item.name_len
-    return name
+    return slice_of(<const uint8_t*>item + sizeof(broadcast_t) + item.length, item.name_len)
 
 
 cdef broadcast_t* broadcast_new(

@@ -75,25 +75,17 @@ cdef inline size_t identity_content(const identity_t* self) noexcept nogil:
 
 
 cdef inline slice_t identity_name(const identity_t* self) noexcept nogil:
-    cdef slice_t name
-    name.ptr = identity_bytes(self)
-    name.len = self.name_len
-    return name
+    return slice_of(identity_bytes(self), self.name_len)
 
 
 cdef inline slice_t identity_addr(const identity_t* self) noexcept nogil:
-    cdef slice_t addr
-    addr.ptr = identity_bytes(self) + self.name_len
-    addr.len = self.addr_len
-    return addr
+    return slice_of(identity_bytes(self) + self.name_len, self.addr_len)
 
 
 cdef inline slice_t identity_meta(const identity_t* self) noexcept nogil:
     """The metadata; nil if empty, which is how a node without metadata sends it."""
-    cdef slice_t meta
-    meta.ptr = identity_bytes(self) + self.name_len + self.addr_len if self.meta_len else NULL
-    meta.len = self.meta_len
-    return meta
+    return slice_of(identity_bytes(self) + self.name_len + self.addr_len if self.meta_len else NULL,
+                    self.meta_len)
 
 
 cdef inline void identity_addr_t(const identity_t* self, addr_t* out) noexcept nogil:

@@ -7,12 +7,6 @@ assert <int>VIEW_CONFLICT == <int>EVENT_CONFLICT
 assert <int>VIEW_USER_EVENT - <int>VIEW_REAPED == <int>EVENT_USER_EVENT - <int>EVENT_REAPED
 
 
-cdef void swim_enter(swim_t* s, int64_t now_ns, batch_t* out) noexcept nogil:
-    s.now_ns = now_ns
-    s.out = out
-    s.from_packet = False
-
-
 cdef bint swim_introduce(swim_t* s, const swim_t* other) noexcept nogil:
     """Adds another node as an alive member, without an event or a broadcast. For simulations of
     pools that would take too long to join."""

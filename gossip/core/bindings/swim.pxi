@@ -161,9 +161,7 @@ cdef class Swim:
         if not s.started:
             self._release()
             raise RuntimeError("the node is not started, or already shut down")
-        s.now_ns = now
-        s.out = self.out
-        s.from_packet = False
+        swim_enter(s, now, self.out)
         return s
 
     cdef void _release(self) noexcept:

@@ -132,11 +132,10 @@ cdef forced_leave_t* serf_forced(serf_t* serf, uint32_t request) noexcept nogil:
 cdef void serf_force_leave_timeout(swim_t* s, uint32_t request) noexcept nogil:
     """Fail the request because the broadcast timed out. A later end of the broadcast is ignored."""
     cdef forced_leave_t* forced = serf_forced(serf_of(s), request)
-    cdef const char* error = FAULT_TEXTS[FAULT_NOT_SPREAD]
     if forced == NULL or forced.answered:
         return
     forced.request = 0  # hide the slot, so that serf_done does not swallow the error
-    complete_request(s, request, error, strlen(error), 0)
+    request_fail(s, request, FAULT_TEXTS[FAULT_NOT_SPREAD])
     forced.request = request
     forced.answered = True
 

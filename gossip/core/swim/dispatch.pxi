@@ -179,9 +179,7 @@ cdef void swim_tick(swim_t* s, int64_t now_ns, batch_t* out) noexcept nogil:
     """Fire the due timers and do queued work, until the work budget is used up. If anything
     remains, the next deadline is now. Early and late calls are fine."""
     cdef timer_t timer
-    s.now_ns = now_ns
-    s.out = out
-    s.from_packet = False
+    swim_enter(s, now_ns, out)
     s.source.port = 0                      # no packet is being handled
     if not s.started:
         return
@@ -200,9 +198,7 @@ cdef void swim_tick(swim_t* s, int64_t now_ns, batch_t* out) noexcept nogil:
 cdef void swim_send_failed(swim_t* s, const addr_t* peer, int error, int64_t now_ns,
                            batch_t* out) noexcept nogil:
     """Handle a failed send: a probe of that address skips to its indirect stage."""
-    s.now_ns = now_ns
-    s.out = out
-    s.from_packet = False
+    swim_enter(s, now_ns, out)
     s.stats[STAT_SEND_FAILURES] += 1
     if s.started and s.probe.phase == PROBE_DIRECT and addr_equal(peer, &s.probe.address):
         s.probe.refused = error
@@ -216,9 +212,7 @@ cdef bint swim_wants_refusals(const swim_t* s) noexcept nogil:
 
 cdef void swim_refused(swim_t* s, const addr_t* peer, int64_t now_ns, batch_t* out) noexcept nogil:
     """Handle a refused datagram: no process listens on that port (ICMP port unreachable)."""
-    s.now_ns = now_ns
-    s.out = out
-    s.from_packet = False
+    swim_enter(s, now_ns, out)
     if s.started:
         on_refused(s, peer)
 

@@ -495,12 +495,11 @@ cdef void waiter_timeout(swim_t* s, uint32_t sequence) noexcept nogil:
     """Handle the timeout of a ping other than the probe's. For a relayed ping, send a nack. For a
     ping that the user requested, fail the request. For a path MTU test, try again."""
     cdef waiter_t* waiter = waiter_find(s, sequence)
-    cdef const char* error = FAULT_TEXTS[FAULT_NO_ACK]
     if waiter == NULL:
         return
     waiter.timer = -1
     if waiter.request:
-        complete_request(s, waiter.request, error, strlen(error), 0)
+        request_fail(s, waiter.request, FAULT_TEXTS[FAULT_NO_ACK])
     elif waiter.test:
         if test_again(s, waiter):
             return

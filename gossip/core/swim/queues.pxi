@@ -159,9 +159,8 @@ cdef void bound_queue(swim_t* s, int queue) noexcept nogil:
 
 cdef void fail_oversized(swim_t* s, uint32_t notify) noexcept nogil:
     """Count a message that fits into no gossip packet, and fail the request that waits for it."""
-    cdef const char* error = FAULT_TEXTS[FAULT_GOSSIP_FULL]
     count_drop(s, DROP_OUT_FULL)
-    complete_request(s, notify, error, strlen(error), 0)
+    request_fail(s, notify, FAULT_TEXTS[FAULT_GOSSIP_FULL])
     if notify == s.leave_request:
         s.leave_request = 0
 

@@ -49,9 +49,8 @@ cdef session_t* session_open(swim_t* s, uint8_t role, const addr_t* peer,
     """Ask the driver to dial. At the stream limit, fail the request and return NULL."""
     cdef session_t* session = session_new(s, role, peer)
     cdef command_t* command
-    cdef const char* error = b"too many streams are open; try again"
     if session == NULL:
-        complete_request(s, request, error, strlen(error), 0)
+        request_fail(s, request, b"too many streams are open; try again")
         return NULL
     session.request = request
     command = command_push(s, COMMAND_OPEN, session.stream)

@@ -1,10 +1,6 @@
 # user_operations.pxi: the operations that the user can call. Each returns a request ID, and is
 # completed by a `done` event with that ID, at once or later.
 
-cdef void request_fail(swim_t* s, uint32_t request, const char* error) noexcept nogil:
-    complete_request(s, request, error, strlen(error), 0)
-
-
 cdef bint start_node(swim_t* s) noexcept nogil:
     """Add this node to its own table, and start its timers; protocol §16, §20."""
     cdef alive_t alive

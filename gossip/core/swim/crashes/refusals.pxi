@@ -78,14 +78,11 @@ cdef void probe_soon(swim_t* s, uint32_t index) noexcept nogil:
     """Queue an extra probe of a member that may have crashed. Does nothing if `index` is NONE.
     IN_VAIN_MAX limits the number of inconclusive extra probes: if all members refuse this node's
     packets, the helpers of each probe refuse too, and would trigger further probes without end."""
-    cdef uint32_t i
     if (index == NONE or index == s.self_row or not may_have_crashed(row_at(s, index))
             or s.crashes.refused_count == REFUSED_WAIT_MAX
-            or s.crashes.in_vain >= IN_VAIN_MAX or s.retires):
+            or s.crashes.in_vain >= IN_VAIN_MAX or s.retires
+            or is_among(s.crashes.refused_rows, s.crashes.refused_count, index)):
         return
-    for i in range(s.crashes.refused_count):
-        if s.crashes.refused_rows[i] == index:
-            return
     s.crashes.refused_rows[s.crashes.refused_count] = index
     s.crashes.refused_count += 1
     if s.probe.phase == PROBE_IDLE:

@@ -44,31 +44,20 @@ cdef str error_text(int reason):
     return ERROR_TEXTS.get(reason, DROP_REASON_NAMES[reason].replace("_", " "))
 
 
+ctypedef const message_t* message_ref_t
+
+
+cdef const message_t* find_message(message_ref_t* tables, int type_) noexcept:
+    """The field table for a type byte, from a list that ends with NULL; else NULL."""
+    while tables[0] != NULL and tables[0].type != type_:
+        tables += 1
+    return tables[0]
+
+
 cdef const message_t* message_of(int type_) noexcept:
     """The field table for a type byte; NULL if the message's body is not a map."""
-    if type_ == MSG_PING:
-        return &PING
-    if type_ == MSG_INDIRECT_PING:
-        return &INDIRECT_PING
-    if type_ == MSG_ACK:
-        return &ACK
-    if type_ == MSG_SUSPECT:
-        return &SUSPECT
-    if type_ == MSG_ALIVE:
-        return &ALIVE
-    if type_ == MSG_DEAD:
-        return &DEAD
-    if type_ == MSG_COMPRESS:
-        return &COMPRESS
-    if type_ == MSG_NACK:
-        return &NACK
-    if type_ == MSG_ERR:
-        return &ERR
-    if type_ == MSG_SILENCE:
-        return &SILENCE
-    if type_ == MSG_COMPARE:
-        return &COMPARE
-    return NULL
+    return find_message([&PING, &INDIRECT_PING, &ACK, &SUSPECT, &ALIVE, &DEAD, &COMPRESS, &NACK,
+                         &ERR, &SILENCE, &COMPARE, NULL], type_)
 
 
 cdef const message_t* message_named(str name) except NULL:

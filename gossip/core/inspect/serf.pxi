@@ -10,17 +10,8 @@ SERF_TYPE_NAMES = {
 
 cdef const message_t* serf_message_of(int type_) noexcept:
     """The field table for a Serf message type; NULL if there is none."""
-    if type_ == SERF_LEAVE:
-        return &LEAVE_INTENT
-    if type_ == SERF_JOIN:
-        return &JOIN_INTENT
-    if type_ == SERF_USER_EVENT:
-        return &USER_EVENT
-    if type_ == SERF_QUERY:
-        return &QUERY
-    if type_ == SERF_RESPONSE:
-        return &RESPONSE
-    return &RELAY if type_ == SERF_RELAY else NULL
+    return find_message([&LEAVE_INTENT, &JOIN_INTENT, &USER_EVENT, &QUERY, &RESPONSE, &RELAY, NULL],
+                        type_)
 
 
 cdef dict filter_dict(slice_t filter_):

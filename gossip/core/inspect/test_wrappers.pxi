@@ -219,6 +219,12 @@ cdef bint take_with_length(void* ctx, slice_t payload) noexcept nogil:
     return True
 
 
+cdef bint append_payload(void* payloads, slice_t payload) noexcept nogil:
+    with gil:
+        (<list>payloads).append(slice_bytes(payload))
+    return True
+
+
 @cython.final
 cdef class BroadcastQueue:
     """A transmit-limited queue. `order`: "length", as memberlist's, "oldest" or "newest"."""
@@ -243,23 +249,9 @@ cdef class BroadcastQueue:
     def take(self, uint32_t overhead, uint32_t limit, uint32_t transmit_limit) -> list:
         """Takes the payloads for a packet that has `limit` bytes left. Each payload costs its
         length plus `overhead`."""
-        cdef uint32_t length, used
-        cdef payload_sink_t taken
-        cdef uint8_t* at
-        cdef uint8_t* start = <uint8_t*>malloc(<size_t>limit + 4 * self.queue.count + 4)
-        if start == NULL:
-            raise MemoryError
-        taken.to = start
-        taken.count = 0
-        used = queue_take(
-            &self.queue, overhead, limit, transmit_limit, take_with_length, &taken)
         payloads = []
-        at = start
-        while at < taken.to:
-            memcpy(&length, at, 4)
-            payloads.append((<const char*>at + 4)[:length])
-            at += 4 + length
-        free(start)
+        used = queue_take(
+            &self.queue, overhead, limit, transmit_limit, append_payload, <void*>payloads)
         assert used == sum(map(len, payloads)) + overhead * len(payloads)
         return payloads
 

@@ -225,7 +225,6 @@ cdef class Swim:
     cdef swim_t* _enter(self, int64_t now) except NULL
     cdef void _release(self) noexcept
     cdef uint32_t _pop_events(self, list events, uint32_t at_most) except? 0
-    cdef int64_t _broadcast_limit(self) except -1
     cdef list _list_rows(self, member_rows_t rows, uint32_t count, bint objects=*)
 
 cdef void swim_receive(swim_t* s, batch_t* inbound, int64_t now_ns, batch_t* out) noexcept nogil

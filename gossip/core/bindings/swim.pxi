@@ -510,7 +510,7 @@ cdef class Swim:
         self._release()
 
     def broadcast(self, bytes payload, bytes name=b""):
-        cdef int64_t limit = self._broadcast_limit()
+        cdef int64_t limit = self.broadcast_limit
         cdef slice_t data = view_of(payload)
         cdef slice_t name_ = view_of(name)
         cdef swim_t* s
@@ -527,15 +527,12 @@ cdef class Swim:
         if not queued:
             raise MemoryError()
 
-    cdef int64_t _broadcast_limit(self) except -1:
-        cdef int64_t room = gossip_capacity(self._acquire()) - USER_PART_BYTES
-        self._release()
-        return max(room, 0)
-
     @property
     def broadcast_limit(self):
         """The largest payload of `broadcast` that a gossip packet can carry, in bytes."""
-        return self._broadcast_limit()
+        cdef int64_t room = gossip_capacity(self._acquire()) - USER_PART_BYTES
+        self._release()
+        return max(room, 0)
 
     def admit(self, bytes name, bint allowed, int64_t now):
         cdef slice_t name_ = view_of(name)
@@ -586,7 +583,7 @@ cdef class Swim:
         cdef bint given = payload is not None
         cdef swim_t* s
         cdef bint done
-        if data_.len > self._broadcast_limit() - 64:
+        if data_.len > self.broadcast_limit - 64:
             raise ValueError(f"payload: {data_.len} bytes do not fit an ack")
         s = self._acquire()
         buffer_clear(&s.ack_payload)

@@ -272,7 +272,7 @@ cdef uint32_t swim_events(const swim_t* s) noexcept nogil
 
 cdef bint swim_introduce(swim_t* s, const swim_t* other) noexcept nogil
 
-# For the simulator: state inspection, anomalies, and the core's random number generator.
+# For the simulator: state inspection, anomalies, random numbers, and growing arrays.
 cdef uint32_t swim_rows(const swim_t* s) noexcept nogil
 cdef bint swim_row(const swim_t* s, uint32_t number, member_view_t* seen) noexcept nogil
 cdef void swim_gauges(const swim_t* s, gauges_t* gauges) noexcept nogil
@@ -287,6 +287,8 @@ cdef uint64_t swim_messages(const swim_t* s) noexcept nogil
 cdef void rng_seed(rng_t* rng, uint64_t seed) noexcept nogil
 cdef double rng_unit(rng_t* rng) noexcept nogil
 cdef uint32_t rng_below(rng_t* rng, uint32_t n) noexcept nogil
+cdef bint array_grow(void** items, uint32_t* capacity, size_t item_bytes,
+                     uint32_t least) noexcept nogil
 
 # These functions may be called from any thread without the lock. The two change counters only grow.
 cdef uint64_t swim_member_changes(swim_t* s) noexcept nogil

@@ -18,6 +18,7 @@ include "core/base/hash.pxi"             # keyed hashing of names
 include "core/base/byte_cursor.pxi"      # bounded reading and writing of wire bytes
 include "core/base/buffer.pxi"           # a growable byte buffer
 include "core/base/buffer_pool.pxi"      # a pool of large buffers
+include "core/base/array.pxi"            # growth of plain arrays
 include "core/base/paged_array.pxi"      # a paged array with stable item addresses
 include "core/base/hash_map.pxi"         # a hash map that grows one bucket at a time
 include "core/base/address.pxi"          # addresses, comparisons, allowed networks

@@ -7,7 +7,7 @@ randomness, so the same calls give the same trace. Scenarios are defined in the 
 
 from libc.math cimport log
 from libc.stdint cimport INT64_MAX, UINT32_MAX, int64_t, uint8_t, uint16_t, uint32_t, uint64_t
-from libc.stdlib cimport calloc, free, malloc, realloc
+from libc.stdlib cimport calloc, free, malloc
 from libc.string cimport memcmp, memcpy, memset
 
 cimport cython
@@ -41,6 +41,7 @@ from gossip._core cimport (
     Scratch,
     Swim,
     addr_t,
+    array_grow,
     batch_t,
     command_free,
     command_t,

@@ -78,23 +78,17 @@ cdef class Engine:
     def new_address(self, bint ipv6=False):
         """An unused address, of 4 or 16 bytes. The port is always `PORT`."""
         cdef world_t* w = &self.w
-        cdef uint32_t capacity, slot
-        cdef uint32_t* slots
+        cdef uint32_t slot
         with self.scratch:
             if w.slot_count >= <uint32_t>1 << 24:
                 raise ValueError("no addresses are left")
             if w.slot_count == 0:
                 w.slot_count = 1                  # 10.0.0.0 is never assigned
-            if w.slot_count >= w.slot_capacity:
-                capacity = max(<uint32_t>64, 2 * w.slot_capacity)
-                slots = <uint32_t*>realloc(w.slots, capacity * sizeof(uint32_t))
-                if slots == NULL:
-                    raise MemoryError()
-                w.slots = slots
-                w.slot_capacity = capacity
-                w.slots[0] = NONE
+            if w.slot_count >= w.slot_capacity and not array_grow(
+                    <void**>&w.slots, &w.slot_capacity, sizeof(uint32_t), 64):
+                raise MemoryError()
             slot = w.slot_count
-            w.slots[slot] = NONE
+            w.slots[0] = w.slots[slot] = NONE
             w.slot_count += 1
             tail = bytes((slot >> 16, (slot >> 8) & 255, slot & 255))
             return bytes((0xfd,)) + bytes(12) + tail if ipv6 else bytes((10,)) + tail

@@ -68,15 +68,10 @@ cdef inline bint sooner(const sim_event_t* a, const sim_event_t* b) noexcept nog
 
 cdef bint heap_push(heap_t* heap, sim_event_t* item) noexcept nogil:
     """Add an event and assign its serial. Returns False if out of memory."""
-    cdef uint32_t at = heap.count, parent, capacity
-    cdef sim_event_t* items
-    if heap.count == heap.capacity:
-        capacity = max(<uint32_t>1024, 2 * heap.capacity)
-        items = <sim_event_t*>realloc(heap.items, capacity * sizeof(sim_event_t))
-        if items == NULL:
-            return False
-        heap.items = items
-        heap.capacity = capacity
+    cdef uint32_t at = heap.count, parent
+    if heap.count == heap.capacity and not array_grow(
+            <void**>&heap.items, &heap.capacity, sizeof(sim_event_t), 1024):
+        return False
     item.serial = heap.serial
     heap.serial += 1
     heap.count += 1

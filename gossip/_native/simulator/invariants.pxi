@@ -106,21 +106,16 @@ cdef shadow_t* shadow_of(world_t* w, uint32_t node, uint32_t about) noexcept nog
 cdef void record_self_claim(world_t* w, uint32_t node, uint32_t incarnation,
                     uint64_t fingerprint) noexcept nogil:
     cdef node_t* speaker = &w.nodes[node]
-    cdef self_claim_t* said
-    cdef uint32_t capacity, at = speaker.said_count
+    cdef uint32_t at = speaker.said_count
     while at:
         at -= 1
         if (speaker.said[at].incarnation == incarnation
                 and speaker.said[at].fingerprint == fingerprint):
             return
-    if speaker.said_count == speaker.said_capacity:
-        capacity = max(<uint32_t>8, 2 * speaker.said_capacity)
-        said = <self_claim_t*>realloc(speaker.said, capacity * sizeof(self_claim_t))
-        if said == NULL:
-            w.failed = True
-            return
-        speaker.said = said
-        speaker.said_capacity = capacity
+    if speaker.said_count == speaker.said_capacity and not array_grow(
+            <void**>&speaker.said, &speaker.said_capacity, sizeof(self_claim_t), 8):
+        w.failed = True
+        return
     speaker.said[speaker.said_count].incarnation = incarnation
     speaker.said[speaker.said_count].fingerprint = fingerprint
     speaker.said_count += 1

@@ -21,18 +21,12 @@ cdef void arm(world_t* w, uint32_t number) noexcept nogil:
 
 cdef void note(world_t* w, uint32_t node, uint32_t about, const event_view_t* told) noexcept nogil:
     """Append an event to the log, if its kind was selected with `Engine.log`."""
-    cdef record_t* log
-    cdef uint32_t capacity
     if not w.log_kinds & (<uint32_t>1 << told.kind):
         return
-    if w.log_count == w.log_capacity:
-        capacity = max(<uint32_t>256, 2 * w.log_capacity)
-        log = <record_t*>realloc(w.log, capacity * sizeof(record_t))
-        if log == NULL:
-            w.failed = True
-            return
-        w.log = log
-        w.log_capacity = capacity
+    if w.log_count == w.log_capacity and not array_grow(
+            <void**>&w.log, &w.log_capacity, sizeof(record_t), 256):
+        w.failed = True
+        return
     w.log[w.log_count].at = w.now
     w.log[w.log_count].node = node
     w.log[w.log_count].about = about

@@ -37,19 +37,14 @@ cdef uint32_t* pipe_slot(world_t* w, uint32_t node, uint32_t stream) noexcept no
 
 cdef uint32_t pipe_new(world_t* w) noexcept nogil:
     """Allocate an empty pipe. Returns NONE if out of memory."""
-    cdef uint32_t number = w.free_pipe, capacity
-    cdef pipe_t* pipes
+    cdef uint32_t number = w.free_pipe
     if number != NONE:
         w.free_pipe = w.pipes[number].nodes[0]
     else:
-        if w.pipe_count == w.pipe_capacity:
-            capacity = max(<uint32_t>64, 2 * w.pipe_capacity)
-            pipes = <pipe_t*>realloc(w.pipes, capacity * sizeof(pipe_t))
-            if pipes == NULL:
-                w.failed = True
-                return NONE
-            w.pipes = pipes
-            w.pipe_capacity = capacity
+        if w.pipe_count == w.pipe_capacity and not array_grow(
+                <void**>&w.pipes, &w.pipe_capacity, sizeof(pipe_t), 64):
+            w.failed = True
+            return NONE
         number = w.pipe_count
         w.pipe_count += 1
     memset(&w.pipes[number], 0, sizeof(pipe_t))

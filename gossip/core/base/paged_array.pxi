@@ -21,16 +21,11 @@ cdef inline void pages_init(pages_t* self, size_t item_bytes) noexcept nogil:
 cdef bint pages_grow(pages_t* self) noexcept nogil:
     """Adds a zeroed page; False if out of memory."""
     cdef uint32_t number = self.count >> PAGE_BITS
-    cdef uint32_t room = max(<uint32_t>4, 2 * self.room)
-    cdef void** pages
     if self.count >= <uint32_t>1 << 30:
         return False
-    if number == self.room:
-        pages = <void**>realloc(self.pages, room * sizeof(void*))
-        if pages == NULL:
-            return False
-        self.pages = pages
-        self.room = room
+    if number == self.room and not array_grow(
+            <void**>&self.pages, &self.room, sizeof(void*), 4):
+        return False
     self.pages[number] = calloc(PAGE_ITEMS, self.item_bytes)
     if self.pages[number] == NULL:
         return False

@@ -60,17 +60,11 @@ cdef bint moment_has(const moment_t* moment, uint64_t key) noexcept nogil:
 
 
 cdef bint moment_add(moment_t* moment, uint64_t key) noexcept nogil:
-    cdef uint32_t capacity = moment.capacity
-    cdef uint64_t* keys
     if moment.count == MOMENT_MAX:
         return False
-    if moment.count == capacity:
-        capacity = 2 * capacity if capacity else 2
-        keys = <uint64_t*>realloc(moment.keys, capacity * sizeof(uint64_t))
-        if keys == NULL:
-            return False
-        moment.keys = keys
-        moment.capacity = capacity
+    if moment.count == moment.capacity and not array_grow(
+            <void**>&moment.keys, &moment.capacity, sizeof(uint64_t), 2):
+        return False
     moment.keys[moment.count] = key
     moment.count += 1
     return True

@@ -162,14 +162,10 @@ cdef inline bint is_nearer(const state_t* state, const owner_t* one,
 cdef bint peers_add(swim_t* s, owner_t* owner) noexcept nogil:
     """Insert a peer at a random index, so that each node has a different order."""
     cdef state_t* state = state_of(s)
-    cdef uint32_t at, room = max(<uint32_t>16, 2 * state.peer_room)
-    cdef owner_t** peers
-    if state.peer_count == state.peer_room:
-        peers = <owner_t**>realloc(state.peers, room * sizeof(owner_t*))
-        if peers == NULL:
-            return False
-        state.peers = peers
-        state.peer_room = room
+    cdef uint32_t at
+    if state.peer_count == state.peer_room and not array_grow(
+            <void**>&state.peers, &state.peer_room, sizeof(owner_t*), 16):
+        return False
     at = rng_below(&s.rng, state.peer_count + 1)
     if at < state.peer_count:
         state.peers[state.peer_count] = state.peers[at]

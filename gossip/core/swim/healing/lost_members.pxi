@@ -97,21 +97,16 @@ cdef uint32_t lost_slot_new(swim_t* s) noexcept nogil:
     preferring those that never answered a probe: forged names must not displace real members.
     Returns NONE if out of memory."""
     cdef heal_t* heal = s.heal
-    cdef uint32_t capacity = heal.capacity * 2 if heal.capacity else 16
     cdef uint32_t oldest = 0
     cdef uint32_t at
-    cdef lost_member_t* lost
     if heal.count == LOST_MAX:
         for at in range(heal.count):
             if goes_before(&heal.lost[at], &heal.lost[oldest]):
                 oldest = at
         lost_drop(s, oldest)
-    if heal.count == heal.capacity:
-        lost = <lost_member_t*>realloc(heal.lost, capacity * sizeof(lost_member_t))
-        if lost == NULL:
-            return NONE
-        heal.lost = lost
-        heal.capacity = capacity
+    if heal.count == heal.capacity and not array_grow(
+            <void**>&heal.lost, &heal.capacity, sizeof(lost_member_t), 16):
+        return NONE
     heal.count += 1
     heal.missing += 1
     return heal.count - 1

@@ -140,19 +140,15 @@ cdef struct event_view_t:  # the part of an event that C drivers read
     uint8_t cause        # why the member failed; 0: unknown
     uint64_t fingerprint  # hash of a Serf event's content; equal for equal events
     uint32_t incarnation
-    int64_t since_ns
     addr_t member        # the member that the event is about; len 0: none
 
 cdef struct member_view_t:  # a row of the member table
     uint64_t fingerprint  # hash of name, address, metadata and versions
     addr_t address
-    slice_t name
-    slice_t meta
     int64_t since_ns
     uint32_t incarnation
     uint32_t can         # capability bits
     uint8_t state
-    bint suspicion       # a suspicion timer is running
 
 cdef struct gauges_t:    # counts that the simulator checks for consistency
     uint32_t[6] rows     # rows per state, as the table counts them

@@ -103,24 +103,6 @@ cdef shadow_t* shadow_of(world_t* w, uint32_t node, uint32_t about) noexcept nog
 
 # --- a node's claims about itself ---------------------------------------------------------------
 
-cdef void record_self_claim(world_t* w, uint32_t node, uint32_t incarnation,
-                    uint64_t fingerprint) noexcept nogil:
-    cdef node_t* speaker = &w.nodes[node]
-    cdef uint32_t at = speaker.said_count
-    while at:
-        at -= 1
-        if (speaker.said[at].incarnation == incarnation
-                and speaker.said[at].fingerprint == fingerprint):
-            return
-    if speaker.said_count == speaker.said_capacity and not array_grow(
-            <void**>&speaker.said, &speaker.said_capacity, sizeof(self_claim_t), 8):
-        w.failed = True
-        return
-    speaker.said[speaker.said_count].incarnation = incarnation
-    speaker.said[speaker.said_count].fingerprint = fingerprint
-    speaker.said_count += 1
-
-
 cdef int match_self_claim(const world_t* w, uint32_t node, uint32_t incarnation,
                   uint64_t fingerprint) noexcept nogil:
     """Compares a claim with all that the node has ever claimed about itself. Returns 2 if
@@ -137,6 +119,20 @@ cdef int match_self_claim(const world_t* w, uint32_t node, uint32_t incarnation,
         if speaker.said[at].incarnation >= incarnation:
             found = 1
     return found
+
+
+cdef void record_self_claim(world_t* w, uint32_t node, uint32_t incarnation,
+                    uint64_t fingerprint) noexcept nogil:
+    cdef node_t* speaker = &w.nodes[node]
+    if match_self_claim(w, node, incarnation, fingerprint) == 2:
+        return
+    if speaker.said_count == speaker.said_capacity and not array_grow(
+            <void**>&speaker.said, &speaker.said_capacity, sizeof(self_claim_t), 8):
+        w.failed = True
+        return
+    speaker.said[speaker.said_count].incarnation = incarnation
+    speaker.said[speaker.said_count].fingerprint = fingerprint
+    speaker.said_count += 1
 
 
 cdef void check_self(world_t* w, uint32_t number, const member_view_t* seen,
@@ -265,7 +261,7 @@ cdef void check_node(world_t* w, uint32_t number) noexcept nogil:
     cdef gauges_t gauges
     cdef member_view_t seen
     cdef uint32_t[4] rows
-    cdef uint32_t row, about, kept = 0
+    cdef uint32_t row, about
     cdef int64_t now = w.now + node.offset_ns
     memset(rows, 0, sizeof(rows))
     swim_gauges(node.swim, &gauges)
@@ -280,7 +276,6 @@ cdef void check_node(world_t* w, uint32_t number) noexcept nogil:
             check_self(w, number, &seen, &gauges)
         elif about != NONE and about != number:
             check_row(w, number, about, &seen, now)
-            kept += 1
     check_forgotten(w, number, now)
     check_sums(w, number, &gauges, rows)
     if node.largest > swim_packet_max(node.swim):

@@ -99,7 +99,6 @@ cdef void refuse_datagram(world_t* w, uint32_t source, const addr_t* to,
         return
     parcel = parcel_new(w, NULL, 0, to)
     if parcel == NULL:
-        w.failed = True
         return
     w.counts[COUNT_REFUSED] += 1
     plan(w, travel(w, target, source, at), SIM_UNREACHABLE, w.nodes[source].slot, NONE, 0,
@@ -122,7 +121,6 @@ cdef void send_parcel(world_t* w, uint32_t source, const addr_t* to, const uint8
         return
     parcel = parcel_new(w, data, size, &node.address)
     if parcel == NULL:
-        w.failed = True
         return
     at = travel(w, source, target, at) + late_ns
     if happens(w, w.reordered):

@@ -282,7 +282,6 @@ cdef void write_stream(world_t* w, uint32_t node, const command_t* command) noex
         part = 1 + rng_below(&w.rng, size - at) if w.pieces else size - at
         parcel = parcel_new(w, &command.bytes.data[at], part, &w.nodes[node].address)
         if parcel == NULL:
-            w.failed = True
             return
         at += part
         forward(w, place[0], 1 - end, SIM_BYTES, parcel)

@@ -233,6 +233,7 @@ cdef parcel_t* parcel_new(world_t* w, const uint8_t* data, uint32_t size,
     else:
         parcel = <parcel_t*>malloc(sizeof(parcel_t) + room)
         if parcel == NULL:
+            w.failed = True
             return NULL
         parcel.room = room
     parcel.source = source[0]

@@ -151,7 +151,6 @@ cdef void swim_peek_event(const swim_t* s, uint64_t number, event_view_t* told) 
     told.status = event.status
     told.cause = event.fields.failed.cause if event.kind == EVENT_FAILED else 0
     told.incarnation = event.incarnation
-    told.since_ns = event.since_ns
     told.member.len = 0
     if event.identity != NULL:
         identity_addr_t(event.identity, &told.member)
@@ -180,13 +179,10 @@ cdef bint swim_row(const swim_t* s, uint32_t number, member_view_t* seen) noexce
         return False
     seen.fingerprint = row.identity.entry.hash
     identity_addr_t(row.identity, &seen.address)
-    seen.name = identity_name(row.identity)
-    seen.meta = identity_meta(row.identity)
     seen.since_ns = row.state_change_ns
     seen.incarnation = row.incarnation
     seen.can = row.can & CAPABILITY_BITS
     seen.state = row.state
-    seen.suspicion = row.suspicion != NONE
     return True
 
 

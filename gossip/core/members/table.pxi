@@ -279,18 +279,14 @@ cdef uint32_t table_add(
         row = self.used
         self.used += 1
     member = table_row(self, row)
+    memset(member, 0, sizeof(member_t))
     member.entry.hash = table_hash(self, identity_name(identity))
     member.identity = identity
     member.state_change_ns = now
-    member.incarnation = 0
     member.suspicion = NONE
     member.order = NONE
     member.number = row
-    member.told = 0
-    member.run = 0
-    member.can = 0
     member.state = state
-    member.flags = 0
     member.sure = self.doubts
     count_in_digest(self, member, 1)
     self.counts[state] += 1

@@ -23,13 +23,10 @@ cdef void send_ack(swim_t* s, const addr_t* to, uint32_t sequence, slice_t paylo
     cdef ack_t ack
     cdef writer_t writer
     cdef slot_t* slot
+    memset(&ack, 0, sizeof(ack))
     ack.seq_no = sequence
     ack.payload = payload
-    ack.watch = 0
-    ack.within = 0
-    ack.digest = 0
     if piggyback and messages_queued(s):
-        slot = NULL
         buffer_clear(&s.pack.message)
         if not buffer_reserve(&s.pack.message, payload.len + 64):
             count_drop(s, DROP_NO_MEMORY)

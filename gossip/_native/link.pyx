@@ -14,6 +14,8 @@ from libc.math cimport INFINITY
 from libc.stdint cimport uint8_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
+from gossip._native.big_endian cimport read_number, write_number
+
 from collections import deque
 
 from gossip.errors import ArgumentError, RequestError, TimeoutExpired
@@ -47,20 +49,6 @@ cdef double GRACE_SECONDS = 0.5
 cdef double SCAN_SECONDS = 2e-6
 
 cdef object new_tuple = tuple.__new__
-
-
-cdef inline uint64_t read_number(const uint8_t* at, int size) noexcept:
-    cdef uint64_t number = 0
-    cdef int i
-    for i in range(size):
-        number = number << 8 | at[i]
-    return number
-
-
-cdef inline void write_number(uint8_t* at, int size, uint64_t number) noexcept:
-    cdef int i
-    for i in range(size):
-        at[i] = <uint8_t>(number >> 8 * (size - 1 - i))
 
 
 cdef inline bytes copy_of(const uint8_t* at, Py_ssize_t size):

@@ -20,6 +20,8 @@ from cpython.unicode cimport PyUnicode_DecodeUTF8
 from libc.stdint cimport int8_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memmove
 
+from gossip._native.big_endian cimport read_number, write_number
+
 from collections.abc import Mapping
 
 cdef extern from "Python.h":    # declared so that Cython raises no error, or counts no reference

@@ -1,13 +1,5 @@
 # Reads msgpack. Each access to the data goes through `take` or `peek`, which check the bounds.
 
-cdef inline uint64_t load(const uint8_t* at, int size) noexcept:
-    cdef uint64_t number = 0
-    cdef int i
-    for i in range(size):
-        number = number << 8 | at[i]
-    return number
-
-
 cdef inline bint is_array(int kind) noexcept:
     return kind & 0xf0 == FIXARRAY or kind == ARRAY16 or kind == ARRAY32
 
@@ -61,7 +53,7 @@ cdef class Reader(Notes):
 
     cdef inline Py_ssize_t length(self, int size) except -1:
         """Reads a length or a count of `size` bytes. At least as many bytes must follow."""
-        cdef Py_ssize_t length = <Py_ssize_t>load(self.take(size), size)
+        cdef Py_ssize_t length = <Py_ssize_t>read_number(self.take(size), size)
         self.need(length)
         return length
 
@@ -81,7 +73,7 @@ cdef class Reader(Notes):
 
     cdef inline double real(self) except? -1:
         """Reads what is known to be a FLOAT64."""
-        cdef uint64_t bits = load(self.take(9) + 1, 8)
+        cdef uint64_t bits = read_number(self.take(9) + 1, 8)
         cdef double number
         memcpy(&number, &bits, 8)
         return number
@@ -139,7 +131,7 @@ cdef class Reader(Notes):
             return <int8_t>kind
         if UINT8 <= kind <= INT64:
             size = 1 << (kind & 3)
-            bits = load(self.take(size), size)
+            bits = read_number(self.take(size), size)
             if kind <= UINT64:
                 return bits
             return <int64_t>(bits << 64 - 8 * size) >> 64 - 8 * size
@@ -151,7 +143,7 @@ cdef class Reader(Notes):
             return kind == TRUE
         if kind != FLOAT32:
             raise malformed("an unknown type byte")
-        bits32 = <uint32_t>load(self.take(4), 4)
+        bits32 = <uint32_t>read_number(self.take(4), 4)
         memcpy(&single, &bits32, 4)
         return single
 

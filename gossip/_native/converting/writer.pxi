@@ -1,16 +1,10 @@
 # Writes msgpack into a growing buffer, always in the shortest form.
 
-cdef inline void store(uint8_t* at, int size, uint64_t number) noexcept:
-    cdef int i
-    for i in range(size):
-        at[i] = <uint8_t>(number >> 8 * (size - 1 - i))
-
-
 cdef inline void store_real(uint8_t* at, double number) noexcept:
     cdef uint64_t bits
     memcpy(&bits, &number, 8)
     at[0] = FLOAT64
-    store(at + 1, 8, bits)
+    write_number(at + 1, 8, bits)
 
 
 @cython.final
@@ -46,7 +40,7 @@ cdef class Writer(Notes):
         """Writes a type byte, and a number of `size` bytes."""
         cdef uint8_t* at = self.extend(1 + size)
         at[0] = kind
-        store(at + 1, size, number)
+        write_number(at + 1, size, number)
         return 0
 
     cdef inline int raw(self, const char* data, Py_ssize_t size) except -1:
@@ -126,7 +120,7 @@ cdef class Writer(Notes):
         cdef Py_ssize_t size = self.size - start
         cdef int code = self.data[start - 1], power = 0
         if not shorten or size >= 1 << 16:
-            store(self.data + start - 5, 4, size)
+            write_number(self.data + start - 5, 4, size)
             return 0
         self.size = start - EXT32_BYTES
         while 1 << power < size:

@@ -4,6 +4,7 @@ This module has no cipher of its own and links no library. It opens one with dlo
 EVP functions through pointers. `_aead.py` decides which library to trust.
 """
 
+from cpython.bytes cimport PyBytes_AsString, PyBytes_FromStringAndSize
 from libc.errno cimport EINTR, errno
 from libc.stdint cimport uint8_t, uint32_t
 from libc.stdlib cimport free, malloc
@@ -12,10 +13,6 @@ from libc.string cimport memcmp, memcpy, memset
 cimport cython
 
 from gossip._core cimport Cipher, NonceSource, slice_t
-
-cdef extern from "Python.h":
-    char* PyBytes_AsString(object) except NULL
-    bytes PyBytes_FromStringAndSize(const char* data, Py_ssize_t n)
 
 cdef extern from "<dlfcn.h>" nogil:
     void* dlopen(const char* path, int flags)

@@ -68,6 +68,7 @@ pytest_plugins = [
     "pytester",
     "gossip.sim.plugin",
     "tests.support.coroutines",
+    "tests.support.shares",
     "tests.support.parallel",
     "tests.support.selection",
     "tests.support.sockets",

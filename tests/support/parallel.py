@@ -10,15 +10,16 @@ import os
 import socket
 import struct
 from contextlib import suppress
-from importlib import import_module
 from itertools import groupby
 from pathlib import Path
 
 import pytest
 
+from .shares import can_share, share_files
+
 TESTS = Path(__file__).parents[1]
 WORKERS_PER_CORE = 3  # many tests wait for sockets and child processes
-WORKERS_MAX = 8  # each worker collects all tests
+WORKERS_MAX = 8  # each worker takes seconds to start
 CLONE_NEWNET, CAP_NET_ADMIN, SIOCSIFFLAGS, IFF_UP = 0x40000000, 12, 0x8914, 1
 
 
@@ -31,6 +32,8 @@ def pytest_cmdline_main(config):
     if getattr(options, "numprocesses", 0) and options.dist == "no":
         # A file stays in one worker, so a fixture of a module is made once.
         options.dist, options.loadscopereorder = "loadfile", False
+        if can_share(config):
+            share_files(config)
     return (yield)
 
 
@@ -58,23 +61,6 @@ def _is_parallel_folder(argument):
     """The tests with real peers run side by side in one event loop instead."""
     path = Path(argument).resolve()
     return path.is_dir() and TESTS in path.parents and not path.is_relative_to(TESTS / "interop")
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection(session):
-    """Each worker imports its share of the files first, and so caches their bytecode for all.
-
-    Else, in a fresh checkout, every worker would rewrite the assertions of every file.
-    """
-    config = session.config
-    if not hasattr(config, "workerinput"):
-        return
-    number, count = int(config.workerinput["workerid"][2:]), config.workerinput["workercount"]
-    folders = [Path(each).resolve() for each in config.args if _is_parallel_folder(each)]
-    files = sorted(path for folder in folders for path in folder.rglob("test_*.py"))
-    for path in files[number::count]:
-        with suppress(Exception, pytest.skip.Exception):  # the collection reports it
-            import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
 
 
 def pytest_collection_modifyitems(config, items):

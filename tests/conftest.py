@@ -49,6 +49,15 @@ def let_children_be_interrupted() -> None:
         signal.signal(signal.SIGINT, lambda *_: None)
 
 
+def import_the_package_unchanged() -> None:
+    """pytest would rewrite the assertions of all modules, because the package has a plug-in.
+
+    After an installation, that costs each worker seconds. pytest has no public switch for it.
+    """
+    for finder in sys.meta_path:
+        getattr(finder, "_must_rewrite", set()).discard("gossip")
+
+
 def tested_package() -> Path:
     """Where the package under test lies; raises UsageError when there is none."""
     try:
@@ -77,6 +86,7 @@ pytest_plugins = [
 gc.set_threshold(50_000)  # with the default, the collector takes a tenth of the time
 let_children_be_interrupted()
 put_the_checkout_in_its_place()
+import_the_package_unchanged()
 PACKAGE = tested_package()
 os.environ["PYTHONSAFEPATH"] = "1"
 os.environ["PYTHONPATH"] = str(PACKAGE.parent)

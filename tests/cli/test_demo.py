@@ -70,7 +70,6 @@ def few_files() -> None:
 
 
 KINDS: dict[str, Callable[[], Run]] = {
-    "hundred": lambda: piped("--nodes", "100", "--json"),
     "json": lambda: piped("--json"),
     "lines": lambda: piped("--nodes", "3"),
     "terminal": lambda: on_terminal(rows=50),
@@ -80,6 +79,7 @@ KINDS: dict[str, Callable[[], Run]] = {
     "ended": lambda: interrupted("--nodes", "3", number=signal.SIGTERM),
     "few files": lambda: piped("--nodes", "60", preexec_fn=few_files),
 }
+HUNDRED = pytest.param("hundred", marks=pytest.mark.slow)
 
 
 @pytest.fixture(scope="module")
@@ -89,12 +89,19 @@ def runs() -> dict[str, Future[Run]]:
         return {kind: pool.submit(run) for kind, run in KINDS.items()}
 
 
+@pytest.fixture(scope="module")
+def hundred() -> Run:
+    return piped("--nodes", "100", "--json")
+
+
 @pytest.fixture
-def run(runs: dict[str, Future[Run]]) -> Callable[[str], Run]:
-    return lambda kind: runs[kind].result()
+def run(request: pytest.FixtureRequest) -> Callable[[str], Run]:
+    """The slow tests start only the large demo, and the other tests only the small ones."""
+    fixture = request.getfixturevalue
+    return lambda kind: fixture(kind) if kind == "hundred" else fixture("runs")[kind].result()
 
 
-@pytest.mark.parametrize("kind", ["hundred", "json", "lines", "terminal", "ascii"])
+@pytest.mark.parametrize("kind", [HUNDRED, "json", "lines", "terminal", "ascii"])
 def test_it_ends_by_itself_with_0(run: Callable[[str], Run], kind: str) -> None:
     assert run(kind).code == 0, run(kind)
     assert run(kind).err == ""
@@ -104,7 +111,7 @@ def test_it_takes_less_than_30_seconds_or_says_which_step_did() -> None:
     assert demo_scenario.SECONDS_MAX < 30
 
 
-@pytest.mark.parametrize("kind", ["hundred", "json"])
+@pytest.mark.parametrize("kind", [HUNDRED, "json"])
 def test_every_step_is_measured_and_told_in_order(run: Callable[[str], Run], kind: str) -> None:
     done = run(kind).of("step_done")
     assert [record["step"] for record in done] == STEPS
@@ -115,6 +122,7 @@ def test_every_step_is_measured_and_told_in_order(run: Callable[[str], Run], kin
     assert last["nodes"] == {"hundred": 100, "json": 10}[kind]
 
 
+@pytest.mark.slow
 def test_each_node_has_a_port_of_its_own(run: Callable[[str], Run]) -> None:
     ports = run("hundred").of("step_done")[0]["ports"]
     assert len(ports) == len(set(ports.values())) == 100
@@ -129,7 +137,7 @@ def test_the_timers_told_are_the_stock_ones(run: Callable[[str], Run]) -> None:
     assert (told["suspicion_min"], told["suspicion_max"], told["confirmations"]) == (4.0, 24.0, 2)
 
 
-@pytest.mark.parametrize("kind", ["hundred", "json"])
+@pytest.mark.parametrize("kind", [HUNDRED, "json"])
 def test_the_failure_is_told_with_who_suspected_who_confirmed_and_who_held_it_failed(
     run: Callable[[str], Run], kind: str
 ) -> None:
@@ -149,7 +157,7 @@ def test_the_failure_is_told_with_who_suspected_who_confirmed_and_who_held_it_fa
     assert victim not in notes[-1]["failed_at"]
 
 
-@pytest.mark.parametrize("kind", ["hundred", "json"])
+@pytest.mark.parametrize("kind", [HUNDRED, "json"])
 def test_a_call_reaches_a_new_owner_after_the_crash(run: Callable[[str], Run], kind: str) -> None:
     done = {record["step"]: record for record in run(kind).of("step_done")}
     assert done["call"]["key"] == done["failover"]["key"]
@@ -194,6 +202,7 @@ def test_it_ends_with_a_program_of_three_lines_that_runs(
         assert member.returncode == 0
 
 
+@pytest.mark.slow
 def test_the_way_of_the_event_is_told(run: Callable[[str], Run]) -> None:
     (event,) = (done for done in run("hundred").of("step_done") if done["step"] == "event")
     assert len(event["heard_at"]) == 100

@@ -457,6 +457,7 @@ def cost_of(call: Callable[[], object]) -> int:
     return min(once() for _ in range(5))
 
 
+@pytest.mark.slow
 async def test_stats_count_members_by_status_without_looking_at_them() -> None:
     async with node("a", gossip_interval=0) as a:
         core, now = a._driver.core, time.monotonic_ns()  # type: ignore[union-attr]

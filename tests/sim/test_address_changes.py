@@ -75,6 +75,7 @@ def test_all_accept_a_failed_member_at_its_new_address_after_one_check(seed: int
     assert pool.run_until(pool.engine.agreed, 2 * SECOND, SECOND // 10)
 
 
+@pytest.mark.slow
 def test_half_of_the_pool_may_be_of_the_release_before(seed: int) -> None:
     """With 300 members 99.9 % of all pairs hold each other then. In so small a pool an old newcomer
     now and then pings no new member before its former run has failed; each makes a fiftieth."""

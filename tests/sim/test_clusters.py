@@ -96,6 +96,7 @@ def test_a_kill_is_suspected_then_failed_everywhere_and_nobody_else_is(seed: int
     cluster.wait_until(cluster.agreed, within=10)
 
 
+@pytest.mark.slow
 def test_short_outages_of_the_whole_network_fail_nobody(seed: int) -> None:
     """The gossip about a suspicion, and the refutation, are lost with it: 9 to 133 failures came of
     six outages when suspects were not notified directly. Now none of 400 seeds has any."""

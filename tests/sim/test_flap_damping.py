@@ -25,6 +25,7 @@ def marked(pool: Pool) -> set[int]:
     return {about for _, _, kind, about, _ in pool.engine.take_log() if kind == "unstable"}
 
 
+@pytest.mark.slow
 @sizes
 @pytest.mark.parametrize("way", ["sends", "receives"])
 @pytest.mark.parametrize(("percent", "typical", "longest"), [(80, 15, 35), (50, 30, 90)])

@@ -102,6 +102,7 @@ def test_the_smallest_and_the_largest_heal(size: int, seconds: int) -> None:
     splits.assert_no_storm()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("minority", [1, 4])
 def test_halves_that_have_forgotten_each_other_find_each_other(seed: int, minority: int) -> None:
     cluster = started(8, seed)
@@ -167,6 +168,7 @@ def test_one_that_died_meanwhile_does_not_keep_the_others_from_healing(seed: int
     agree(cluster, heal_bound(8) + 3 * HEAL_INTERVAL)
 
 
+@pytest.mark.slow
 def test_one_that_left_meanwhile_is_called_no_more(seed: int) -> None:
     """As long as its side remembers that it left: memberlist forgets both the dead and the left."""
     cluster = started(6, seed, Config(gossip_to_the_dead_time=600.0))

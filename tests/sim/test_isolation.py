@@ -20,7 +20,7 @@ def nobody_else_says_so(cluster: Simulation) -> bool:
     return not any(told(node) for node in cluster.nodes[1:])
 
 
-@pytest.mark.parametrize("size", [3, 4, 10, 64])
+@pytest.mark.parametrize("size", [3, 4, 10, pytest.param(64, marks=pytest.mark.slow)])
 def test_who_is_cut_off_from_all_others_knows_it_within_seconds(size: int) -> None:
     cluster = started(size, 1)
     node = cluster[0]

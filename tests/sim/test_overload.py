@@ -22,6 +22,7 @@ def test_silence_detection_adds_at_most_half_to_the_packets_when_a_quarter_keeps
     assert packets_beside_stalls(200, 50, 1) <= 1.5 * plain
 
 
+@pytest.mark.slow
 def test_a_lost_host_is_noticed_during_an_overload_and_as_soon_as_ever_after_it(seed: int) -> None:
     pool = at_rest(30, seed)
     for _ in range(5):

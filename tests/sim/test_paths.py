@@ -61,6 +61,7 @@ def test_a_path_that_grows_is_used_again() -> None:
     cluster.wait_until(lambda: cluster[0].stats()["large_pings_answered"] > before, within=60)
 
 
+@pytest.mark.slow
 def test_what_only_loses_packets_is_no_narrow_path() -> None:
     cluster = started(SIZE, 1, NodeConfig.lan())
     cluster.pool.engine.network(loss=0.1)

@@ -82,6 +82,7 @@ def test_events_do_not_wait_behind_a_mass_join():
     assert len(received) == 130
 
 
+@pytest.mark.slow
 def test_a_pool_at_rest_compares_nothing(seed):
     cluster = started(20, seed)
     cluster[3].leave()

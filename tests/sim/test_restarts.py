@@ -40,6 +40,7 @@ def test_every_member_is_told_of_a_quick_restart_once(
     assert not any(isinstance(event, PartitionHealed) for event in cluster[0].events)
 
 
+@pytest.mark.slow
 def test_who_changes_often_is_not_restarted_until_it_is(seed: int) -> None:
     """Its incarnation is ahead of the clock then, and that of its next run behind it."""
     cluster = started(SIZE, seed)

@@ -73,7 +73,7 @@ def test_a_member_that_came_back_gets_more_time_but_is_back_at_once(size, fault,
     assert until_all_know(pool, victim, ["silent"], range(size)) < 0.6
 
 
-@pytest.mark.parametrize("size", [2, 10, 100, 300])
+@pytest.mark.parametrize("size", [2, 10, 100, pytest.param(300, marks=pytest.mark.slow)])
 def test_a_node_at_rest_sends_at_most_six_packets_a_second(size: int) -> None:
     assert 3 < packets_at_rest(size, 30) < 6
 
@@ -97,6 +97,7 @@ def test_stalls_make_members_silent_and_fail_nobody(seed: int) -> None:
     assert outcome.silences > 5
 
 
+@pytest.mark.slow
 def test_a_pool_of_which_a_third_stalls_again_and_again_soon_stops_telling(seed: int) -> None:
     pool = at_rest(30, seed)
     silences = []
@@ -110,6 +111,7 @@ def test_a_pool_of_which_a_third_stalls_again_and_again_soon_stops_telling(seed:
     assert sum(silences[5:]) < silences[0]
 
 
+@pytest.mark.slow
 def test_all_know_soon_that_a_third_of_the_pool_is_gone(seed: int) -> None:
     pool = at_rest(100, seed)
     for node in range(30):

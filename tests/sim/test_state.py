@@ -59,7 +59,7 @@ def sent_bytes(cluster: Simulation) -> int:
     return cluster.pool.engine.counts()["sent_bytes"]
 
 
-@pytest.mark.parametrize("size", [2, 6, 16])
+@pytest.mark.parametrize("size", [2, 6, pytest.param(16, marks=pytest.mark.slow)])
 def test_a_burst_of_writes_is_everywhere_in_a_fraction_of_a_second(size: int) -> None:
     cluster = pool(size)
     cluster.advance(5)
@@ -70,6 +70,7 @@ def test_a_burst_of_writes_is_everywhere_in_a_fraction_of_a_second(size: int) ->
     assert sent_bytes(cluster) - before < 4 * size * 3000 * 140
 
 
+@pytest.mark.slow
 def test_a_burst_of_writes_delays_no_ping_so_long_that_a_member_seems_silent() -> None:
     cluster = Simulation(8, config=NodeConfig(state=True, disable_tcp_pings=True))
     cluster.start()

@@ -119,6 +119,7 @@ async def test_large_questions_and_answers_go_over_tcp_without_a_wait(world):
     assert handled == {"a": 1, "b": 1}
 
 
+@pytest.mark.slow
 @gossip.sim.test(seeds=5)
 async def test_in_a_bad_network_all_are_answered_and_none_is_handled_twice(world):
     asker, _, handled = await two(world)
@@ -317,6 +318,7 @@ async def test_a_packet_gets_a_larger_answer_only_after_a_proof_of_its_address(w
     assert [(note.kind, note.payload) for note in here.notes()] == [(Kind.FETCH, b"")]
 
 
+@pytest.mark.slow
 @gossip.sim.test(seeds=2)
 async def test_any_bytes_after_the_mark_harm_nobody(world):
     hosts = await pool(world, 2)

@@ -104,6 +104,7 @@ async def pool_with_records(world, size, count):
     return hosts
 
 
+@pytest.mark.slow
 @gossip.sim.test(seeds=4)
 async def test_new_nodes_have_all_records_although_most_of_their_peers_are_as_new(world):
     found = {}

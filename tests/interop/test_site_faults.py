@@ -144,7 +144,7 @@ async def test_a_blocking_worker_waits_for_its_successor():
                 response = await client.get("http://site/", timeout=SECONDS_MAX)
                 return [*map(int, response.text.split())]
 
-            await until((machine.folder / "http").exists, SECONDS_MAX)
+            await until(lambda: "Listening at" in machine.log(), SECONDS_MAX)
             old, *counts = await get()
             assert counts == [1, 999]
             (machine.folder / "slow").touch()
@@ -195,7 +195,7 @@ async def test_the_only_worker_waits_for_no_successor_at_max_requests(kind):
         transport = httpx.AsyncHTTPTransport(uds=str(machine.folder / "http"))
         await machine.launch()
         async with httpx.AsyncClient(transport=transport) as client:
-            await until((machine.folder / "http").exists, SECONDS_MAX)
+            await until(lambda: "Listening at" in machine.log(), SECONDS_MAX)
             worker = int((await client.get("http://site/", timeout=SECONDS_MAX)).text)
             await until(lambda: not runs(worker), SECONDS_MAX)
         assert not re.search("did not (drain|end) within", machine.log())

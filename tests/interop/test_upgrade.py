@@ -230,6 +230,9 @@ async def test_a_failed_node_of_either_release_returns_at_a_new_address(release)
 async def test_new_nodes_find_a_silent_member_of_either_release_and_old_ones_notice_nothing():
     async with pool_of(SECOND, old={1, 2, 3}) as pool:
         await everything_reaches_everybody(pool, "first")
+        # Old nodes pass claims on without abilities, so new nodes may need a push/pull for those.
+        for one, other in itertools.combinations(("n4", "n5", "n6"), 2):
+            await pool.nodes[one].call("join", payload=pool.nodes[other].settings["bind"])
         for name in ("n3", "n6"):
             victim, others = pool.nodes[name], [pool.nodes["n4"], pool.nodes["n5"]]
             since = {node: len(node.events) for node in others}

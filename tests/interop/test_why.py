@@ -43,7 +43,9 @@ async def test_each_fault_of_a_member_has_its_explanation() -> None:
                 await here.said("suspect", "there-1")
                 there.process.send_signal(signal.SIGCONT)
                 await here.said("refuted", "there-1")
-            assert "It answers, but late" in await verdict(here, "there-1")
+            late = await verdict(here, "there-1")  # three stalls in a row can make it unstable
+            assert late.startswith(("It answers, but late", "It is unstable"))
+            assert "its load" in late
 
             cable.cut()
             await here.said("failed", "there-1")

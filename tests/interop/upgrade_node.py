@@ -70,6 +70,8 @@ async def carry_out(node, do, *, name="", payload="", reliable=False, tags=None)
             return node.topic(name).publish(payload.encode())
         case "shared":  # the same
             return {key: value.decode() for key, value in node.state.shared.items()}
+        case "join":
+            await node.join(payload)
         case "ping":
             return await node.ping(name)
         case "members":

@@ -22,7 +22,8 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[1]
 if not any((ROOT / "gossip").glob("_core*.so")):  # see tests/conftest.py
-    sys.path[:] = [each for each in sys.path if Path(each or ".").resolve() != ROOT] + [str(ROOT)]
+    sys.path[:] = [each for each in sys.path if Path(each or ".").resolve() != ROOT]
+sys.path.append(str(ROOT))  # for `tests.support`
 import gossip._core  # noqa: E402
 
 # Child processes see the same package, and `bench` behind it.

@@ -12,9 +12,11 @@ from bench.support.figures import DECLARED, TARGETS, Figures
 
 from .source_tree import FILES
 
-PUBLISHED = [figure for figure in DECLARED.values() if figure.readme]
+PROCESSOR_OF_README = "Intel(R) Xeon(R) Processor @ 2.00GHz"
+PUBLISHED = [each for each in Figures({}, PROCESSOR_OF_README).declared.values() if each.readme]
 HELD_BY_TESTS = {
     "0.47 s": ("tests/sim/test_silence.py", "a_lost_host_within_six_tenths_of_a_second"),
+    "7 to 12 s": ("tests/sim/test_flap_damping.py", "a_lossy_member_is_soon_out_of_use"),
     "never": ("tests/interop/test_busy.py", "with_the_thread_driver_nobody_suspects_it"),
 }
 

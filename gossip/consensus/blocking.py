@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import PurePath
+from types import TracebackType
 from typing import Self
 
 import gossip
@@ -133,7 +134,12 @@ class Lead:
             raise
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
         try:
             self._adapter.wait(None, self._release)
         except LeadLost:

@@ -17,6 +17,8 @@ import pytest
 import gossip
 from gossip._io import limits
 from gossip._link import limits as link_limits
+from gossip._runtime.requests.client import RequestClient
+from gossip._runtime.requests.wire import Kind
 from tests.support.nodes import blocking_node, next_of, node, serf_node
 from tests.support.waiting import until
 
@@ -154,6 +156,30 @@ def test_without_async_many_threads_ask_and_each_is_handled_once(
         server.result()
     assert answers == [each * 4 for each in questions]
     assert sorted(handled) == sorted(questions)
+
+
+async def test_a_fetch_that_arrives_while_the_retry_begins_opens_no_second_stream(monkeypatch):
+    """The member has a large answer only for the first stream that asks for it."""
+    monkeypatch.setattr(link_limits, "REQUEST_CONNECTIONS_MAX", 0)
+    monkeypatch.setattr(limits, "RETRY_SECONDS", 0)
+    sent, streams = [], []
+    monkeypatch.setattr(RequestClient, "_send", lambda it, _, packet: sent.append((it, packet)))
+    async with serf_node("a") as a, serf_node("b", a) as b:
+        events, driver = a.events(gossip.MessageReceived, snapshot=False), b._require_started()
+        over_tcp = driver.request_over_tcp
+
+        def fetch_meanwhile(*arguments):
+            streams.append(arguments)
+            if len(streams) == 1:
+                client, packet = sent[0]
+                client.handle_packet(packet._replace(kind=Kind.FETCH))
+            return over_tcp(*arguments)
+
+        monkeypatch.setattr(driver, "request_over_tcp", fetch_meanwhile)
+        request = asyncio.create_task(b.request("a", b"?", timeout=20))
+        (await events.get(timeout=20)).reply(b"!")
+        assert await request == b"!"
+    assert len(streams) == 1
 
 
 async def test_a_member_that_knows_no_names_is_not_asked_with_one() -> None:

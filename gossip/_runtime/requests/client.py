@@ -94,8 +94,8 @@ class RequestClient:
         if packet.kind != Kind.FETCH:
             call.peer.misses = 0
             call.reply.set_result(packet)
-        elif call.stream is None:
-            self._retry_over_tcp(call)
+        else:  # not at once: this packet can arrive while `_retry_over_tcp` opens its stream
+            self._driver.loop.call_soon(self._retry_over_tcp, call)
 
     def close(self) -> None:
         for call in self._in_flight.values():
@@ -155,8 +155,7 @@ class RequestClient:
         peer.busy += 1
         try:
             self._send(name, request)  # the reply can arrive during this call
-            if call.stream is None:
-                call.timer = loop.call_later(limits.RETRY_SECONDS, self._retry_over_tcp, call)
+            call.timer = loop.call_later(limits.RETRY_SECONDS, self._retry_over_tcp, call)
             return await call.reply
         except (asyncio.CancelledError, RequestError, TimeoutExpired):
             if not self._driver.closed:
@@ -178,7 +177,7 @@ class RequestClient:
     def _retry_over_tcp(self, call: _InFlight) -> None:
         if call.timer is not None:
             call.timer.cancel()
-        if call.reply.done() or self._driver.closed:
+        if call.stream is not None or call.reply.done() or self._driver.closed:
             return
         left = call.deadline - clock.monotonic()
         call.stream = self._driver.request_over_tcp(call.name, call.request.encode(), left)

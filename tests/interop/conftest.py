@@ -110,8 +110,7 @@ class SideBySide:
         self._runner = asyncio.Runner()
         self._loop = self._runner.get_loop()
         self._slots = Slots(PROCESSES_AT_ONCE)
-        longest_first = sorted(items, key=lambda item: -_cell(item).seconds)
-        self._tasks = {i.nodeid: self._loop.create_task(self._run(i)) for i in longest_first}
+        self._tasks = {item.nodeid: self._loop.create_task(self._run(item)) for item in items}
 
     def outcome(self, item: pytest.Function) -> None:
         """Wait for a test to end; raises what it raised."""
@@ -143,9 +142,12 @@ def _coroutine_tests(items: Iterable[pytest.Item]) -> list[pytest.Function]:
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Puts the coroutine tests last. The event loop stops while any other test runs, but the
-    timeouts of the coroutine tests that have begun do not."""
-    coroutine_tests = set(_coroutine_tests(items))
-    items.sort(key=lambda item: item in coroutine_tests)
+    timeouts of the coroutine tests that have begun do not.
+
+    The longest come first. pytest reports the tests in the order in which they begin: if it waited
+    for a test that begins late, the run would seem to hang."""
+    seconds = {item: _cell(item).seconds for item in _coroutine_tests(items)}
+    items.sort(key=lambda item: (item in seconds, -seconds.get(item, 0)))
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -87,6 +87,7 @@ async def test_answers_are_counted_by_their_codes() -> None:
             assert found['gossip_dns_answers_total{code="done"}'] == 0
 
 
+@pytest.mark.slow
 async def test_a_member_that_fails_and_comes_back_is_named() -> None:
     async with node("a") as a:
         registry = CollectorRegistry()

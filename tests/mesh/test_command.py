@@ -85,6 +85,7 @@ async def test_a_program_starts_when_its_upstream_answers_and_gives_its_exit_cod
             assert await web.wait() == 7
 
 
+@pytest.mark.slow
 async def test_a_program_gets_signals_and_does_not_start_in_vain() -> None:
     waiting = "sh", "-c", "echo started; exec tail -f /dev/null"
     async with agent() as a, program() as local, proxy(a, "db", local=local):

@@ -154,6 +154,7 @@ async def test_an_early_answer_arrives_although_the_upload_is_reset() -> None:
             assert results[0] == b"413"
 
 
+@pytest.mark.slow
 async def test_a_call_is_freed_when_its_caller_has_gone_and_the_service_hangs(monkeypatch) -> None:
     monkeypatch.setattr(relay, "HALF_CLOSED", tcp.KeepAlive(idle=1, interval=1))
     async with relayed() as (server, upstream, tasks):

@@ -49,6 +49,7 @@ async def test_keys_are_rotated_in_the_whole_pool_and_kept_in_files(tmp_path: Pa
         assert a.stats().encrypted
 
 
+@pytest.mark.slow
 async def test_the_report_says_which_nodes_failed() -> None:
     async with serf_node("a", key=ONE) as a, serf_node("b", a, key=ONE) as b:
         b.keyring.add(TWO)

@@ -32,6 +32,7 @@ async def test_a_node_whose_peers_are_silent_is_isolated_until_one_is_back(
     assert "a: members answer again, after " in caplog.text
 
 
+@pytest.mark.slow
 async def test_where_only_tcp_gets_through_one_line_says_so_and_why(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -141,6 +141,7 @@ def test_a_change_drops_the_entry_in_the_cache_of_each_worker(tmp_path):
         asyncio.run(use(url))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "kind"),
     [("examples.channels_chat", WebSocketClient), ("examples.socketio_chat", SocketIoClient)],

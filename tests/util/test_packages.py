@@ -104,6 +104,7 @@ def test_a_rejected_cron_expression_names_an_old_parser(make_old):
         gossip.App("site").every("* *")
 
 
+@pytest.mark.slow  # hcl2 compiles its grammar on first use
 def test_a_rejected_file_names_an_old_parser(make_old, tmp_path):
     (path := tmp_path / "agent.hcl").write_text("node_name = = 1")
     with pytest.raises(FileError, match=make_old("python-hcl2", "hcl2")):

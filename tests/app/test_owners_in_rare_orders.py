@@ -335,3 +335,17 @@ async def test_a_sender_of_entries_waits_only_until_its_ping_is_answered(world):
     assert await on(sender, seconds_waited_for("gone")) == pytest.approx(
         limits.REFUSED_SECONDS, abs=0.005
     )
+
+
+@story_test(seeds=2)
+async def test_a_worker_that_is_stopped_as_soon_as_its_successor_runs_has_vouched_for_it(world):
+    """Beside a blocked worker the successor cannot settle, so it needs that vouch."""
+    site = Site(world, "function", calls=0)
+    old, sick = await site.start(2)
+    world.network(delay=(0.05, 0.06))
+    block_loop(world, sick.host, 30)
+    [new] = await site.pool.add()
+    stop = asyncio.ensure_future(site.pool.stop(old))
+    await site.check_progress(new, never_at(sick, [[old.name], [new.name]]))
+    await stop
+    site.check_safety()

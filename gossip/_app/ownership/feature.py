@@ -254,9 +254,15 @@ class Ownership(Feature[None]):
             return
         self._started = True
         self._set_phase("active" if self.app.serve else "starting")
-        await self.app.until(
-            lambda: self.settled or len(self.reachable) < len(self.view.roles) - 1,
-            limits.CONNECT_SECONDS,
+        await self.app.until(self._is_ready, limits.CONNECT_SECONDS)
+
+    def _is_ready(self) -> bool:
+        """Beside an unreachable member, this one cannot settle. The others must still see its term
+        before the start ends: a deploy may then stop them, and a leaver does not vouch."""
+        misses_one = len(self.reachable) < len(self.view.roles) - 1
+        active = (m for m in self.reachable if m.role.phase == "active" and not m.legacy)
+        return self.settled or (
+            misses_one and all(each.session.status.seen == self._term for each in active)
         )
 
     def _has_met_the_pool(self) -> bool:

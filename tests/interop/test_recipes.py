@@ -168,8 +168,17 @@ class Visitor:
 
 class WebSocketVisitor(Visitor):
     async def enter(self, session, url, user):
+        changes = asyncio.Queue()
         socket = await session.ws_connect(f"{url}/rooms/7/{user}")
-        self.receive, self.close = socket.receive_json, socket.close
+
+        async def read():
+            # aiohttp answers pings only while it reads, and uvicorn closes a silent connection.
+            async for message in socket:
+                if message.type is aiohttp.WSMsgType.TEXT:
+                    changes.put_nowait(message.json())
+
+        self.reading = asyncio.create_task(read())
+        self.receive, self.close = changes.get, socket.close
 
 
 class SocketIoVisitor(Visitor):

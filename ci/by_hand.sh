@@ -27,7 +27,7 @@ stage_debug() {
     pytest_with_retry debug pytest --slow
 }
 
-# `ci/run full` runs these long stages, each in less than an hour. Three programs have no stage:
+# `ci/run full` runs these long stages, each in an hour at most. Three programs have no stage:
 # bench/reports/false_positives.py compares with memberlist under Lifeguard's load and takes hours;
 # bench/reports/propagation_times.py compares gossip latency with Go's, on an idle machine; and
 # bench/reports/embedding_times.py measures the latency of a service with a node, also there.

@@ -180,6 +180,30 @@ async def test_a_deploy_keeps_its_promises_and_the_healthy_go_on(world, story, f
     await story(world, features=features)
 
 
+def report_silence(worker, name, silent):
+    """Does what a `MemberSilent` or `MemberAnswers` event does in the worker's app."""
+    run = worker.app._features._run
+    (run.context.silent.add if silent else run.context.silent.discard)(name)
+    for each in run._all:
+        worker.host.process.context.run(each.on_member, name, False)
+
+
+@pytest.mark.slow
+@story_test(seeds=3)
+async def test_a_false_report_of_silence_beside_a_cut_link_stops_no_take(world):
+    """A dropped worker would need the counts of the other end of the link before it went on."""
+    site = Site(world, features="limit")
+    world.network(delay=(0.0005, 0.02))
+    one, other, *healthy = await site.start(4)
+    cut(world, one.host, other.host)
+    for silent in True, False:
+        await asyncio.sleep(3)
+        for worker in one, *healthy:
+            report_silence(worker, other.name, silent)
+    await asyncio.sleep(3)
+    await site.check_progress(healthy[0])
+
+
 def wait_for_no_leaver(patch):
     awaited = waits.Waits.awaited
     patch(waits.Waits, "awaited", lambda self, *key: awaited(replace(self, above=[]), *key))

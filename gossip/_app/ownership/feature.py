@@ -360,6 +360,8 @@ class Ownership(Feature[None]):
     def on_member(self, name: str, gone: bool) -> None:
         if not gone:
             self.members.restore(name)
+        if self._prober is not None and name in self.app.silent:
+            self._prober.ping(name)
         if name in self.members.known or self.waits:
             self._refresh_soon()
 

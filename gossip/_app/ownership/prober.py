@@ -30,6 +30,7 @@ class Prober:
     ) -> None:
         self._app, self._members, self._timeout, self._on_change = app, members, timeout, on_change
         self._timed_out: dict[Peer, bool] = {}  # for each pinged peer: whether a ping timed out
+        self._late: set[Peer] = set()  # whose ping has waited for a third of the timeout
         self._busy_until: WeakKeyDictionary[Peer, float] = WeakKeyDictionary()
         self._probed: set[str] = set()
         self._request = app.message(kind, self._on_request)
@@ -39,10 +40,11 @@ class Prober:
         return None if member is None else member.peer
 
     def is_responsive(self, name: str) -> bool:
-        """False if the member's ping has timed out, it has no session, or gossip reports it as
-        silent."""
+        """False if the member has no session, its ping has timed out, or its ping is late and
+        gossip reports it as silent. The report alone may come from one end of a cut link."""
         peer = self._peer(name)
-        return not (peer is None or self._timed_out.get(peer) or name in self._app.silent)
+        is_silent = peer in self._late and name in self._app.silent
+        return not (peer is None or self._timed_out.get(peer) or is_silent)
 
     def ping(self, name: str) -> None:
         peer = self._peer(name)
@@ -83,11 +85,18 @@ class Prober:
         health, now = self._app.health, self._app.loop.time
         began, is_busy = now(), now() < self._busy_until.get(peer, 0.0)
         timeout = limits.BUSY_DROP_SECONDS if is_busy else self._timeout
+        timer = self._app.loop.call_later(self._timeout / 3, self._mark_late, peer)
         if not await health.answered(peer, timeout) and self._peer(peer.name) is peer:
             self._timed_out[peer] = True
             self._on_change()
             await health.answered(peer)
         if self._timeout < now() - began < limits.BUSY_DROP_SECONDS:
             self._busy_until[peer] = now() + limits.BUSY_SECONDS
-        if self._timed_out.pop(peer):
+        timer.cancel()
+        if self._timed_out.pop(peer) or peer in self._late:
+            self._late.discard(peer)
             self._on_change()
+
+    def _mark_late(self, peer: Peer) -> None:
+        self._late.add(peer)
+        self._on_change()

@@ -81,7 +81,7 @@ async def a_replaced_owner_returns(world):
     world.partition([], [replaced.host])
     await asyncio.sleep(1)
     await on(other, take_all(other))
-    await asyncio.sleep(random.uniform(0.5, 1.5))
+    await asyncio.sleep(random.uniform(0, 1.5))  # before or after the pings time out
     world.heal()
     await on(replaced, take_all(replaced))
     history.check_never_more()

@@ -38,6 +38,14 @@ def cut(world, one, other, *, one_way=False):
         world.block([other], [one])
 
 
+def report_silence(worker, name, silent):
+    """Does what a `MemberSilent` or `MemberAnswers` event does in the worker's app."""
+    run = worker.app._features._run
+    (run.context.silent.add if silent else run.context.silent.discard)(name)
+    for each in run._all:
+        worker.host.process.context.run(each.on_member, name, False)
+
+
 class Site:
     """What all workers did, as no worker can see it.
 

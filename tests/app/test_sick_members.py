@@ -15,7 +15,7 @@ from gossip._app.entries import handover, mover
 from gossip._app.messages import Peer
 from gossip._app.ownership import asks, feature, members, view, vouches, waits
 from tests.app.pool import assert_caught, on, story_test
-from tests.app.site import KEYS, LIMIT, VERSIONS, Site, block_loop, cut, never_at
+from tests.app.site import KEYS, LIMIT, VERSIONS, Site, block_loop, cut, never_at, report_silence
 
 
 def watched(story):
@@ -178,14 +178,6 @@ STORIES = [
 @story_test()
 async def test_a_deploy_keeps_its_promises_and_the_healthy_go_on(world, story, features):
     await story(world, features=features)
-
-
-def report_silence(worker, name, silent):
-    """Does what a `MemberSilent` or `MemberAnswers` event does in the worker's app."""
-    run = worker.app._features._run
-    (run.context.silent.add if silent else run.context.silent.discard)(name)
-    for each in run._all:
-        worker.host.process.context.run(each.on_member, name, False)
 
 
 @pytest.mark.slow

@@ -20,7 +20,7 @@ import gossip.consensus
 import gossip.sim
 from tests.app.jobs import STORE, Job
 from tests.app.pool import SEEDS, Pool, on
-from tests.app.site import KEYS, Site, block_loop
+from tests.app.site import KEYS, Site, block_loop, report_silence
 from tests.interop.lab.releases import FIFTH, FOURTH, site_of
 
 
@@ -87,6 +87,25 @@ async def test_a_mixed_pool_recovers_from_a_blocked_loop_and_a_crash(world, rele
     site.lost.update(KEYS)
     site.pool.kill(crashed)
     await site.check_recovery()
+
+
+@pytest.mark.parametrize("release", [FIFTH], indirect=True)
+@gossip.sim.test(seeds=2 * SEEDS)
+async def test_a_false_report_of_silence_stops_no_take_in_a_mixed_pool(
+    world, release, released_app, caplog
+):
+    """A member of 0.5.0 votes against a silent member at once. Today's waits for a late ping."""
+    site, old, new = mixed_site(world, released_app)
+    workers = [*await site.pool.add(2, old), *await site.pool.add(2, new)]
+    reported, *others = random.sample(workers, 4)
+    await asyncio.sleep(2)
+    for silent in True, False:
+        for worker in others:
+            report_silence(worker, reported.name, silent)
+        await asyncio.sleep(3)
+        await site.check_progress(random.choice(others), [])  # calls to a silent member fail
+    await site.check_recovery()
+    assert " app " not in caplog.text
 
 
 def as_released(release, released_app, declare):

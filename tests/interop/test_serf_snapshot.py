@@ -49,6 +49,8 @@ async def test_either_side_comes_back_through_the_other_s_snapshot() -> None:
             assert later > ltime  # its clock stood in our file
 
         async def written() -> bool | None:
+            # Serf flushes only when it appends a line, and at most twice a second.
+            await agent.run("query", "-timeout=100ms", "append-a-line")
             return replay(path.read_bytes(), rejoin_after_leave=False).event_clock == later or None
 
         await until("the agent has written what it heard", SPREAD, written)

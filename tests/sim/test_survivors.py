@@ -24,6 +24,16 @@ def test_few_survivors_soon_mark_all_others_as_silent_and_then_as_failed(size, s
             assert not node.isolated
 
 
+def test_a_survivor_whose_suspicions_come_from_the_sweep_of_another_still_sweeps():
+    """With this seed, the first survivor has all suspicions before it misses enough nacks."""
+    cluster = started(18, 13, NodeConfig())
+    cluster.advance(5)
+    for number in range(3, 18):
+        cluster.crash(number)
+    cluster.advance(30)
+    assert len(about(cluster[0], MemberFailed)) == 15
+
+
 @pytest.mark.parametrize("rejects", [False, True])
 def test_a_member_that_is_cut_off_alone_keeps_most_others_for_long(rejects, seed):
     cluster = started(18, seed)

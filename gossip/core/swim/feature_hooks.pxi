@@ -104,6 +104,10 @@ cdef void on_unanswered(swim_t* s, const member_t* row) noexcept nogil:
     """The target of a probe has not answered in time."""
     note_miss(s, row.number)
     inquire(s, row)
+    # After another survivor's sweep only survivors are helpers, so `lacks_nacks` stays false.
+    if (3 * s.silence.count > 2 * members_up(s) and not s.silence.sweep.round and is_silent(row)
+            and row.suspicion != NONE and not suspicion_at(&s.suspicions, row.suspicion).swept):
+        sweep_tick(s)
 
 
 cdef bint on_other_ack(swim_t* s, const ack_t* ack) noexcept nogil:

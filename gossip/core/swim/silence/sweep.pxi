@@ -40,7 +40,7 @@ cdef void sweep_inquire(swim_t* s) noexcept nogil:
 
 
 cdef void sweep_suspect(swim_t* s, const member_t* row, const member_t* survivor) noexcept nogil:
-    """The survivor's nack counts as a confirmation, because its gossip goes mostly to the dead."""
+    """The silence counts as the survivor's confirmation, as its gossip goes mostly to the dead."""
     suspect_member(s, row.identity, row.incarnation, CAUSE_UNKNOWN)
     if row.suspicion != NONE:
         suspicion_at(&s.suspicions, row.suspicion).swept = True

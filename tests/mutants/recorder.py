@@ -12,6 +12,7 @@ from pathlib import Path
 import coverage
 import pytest
 
+os.environ["COVERAGE_CORE"] = "ctrace"  # the default from Python 3.14 on cannot switch contexts
 _folder = Path(os.environ["MUTANTS_RECORD"])
 _coverage = coverage.Coverage(
     str(_folder / f"{os.getpid()}.lines"), config_file=False, include=os.environ["MUTANTS_PACKAGE"]

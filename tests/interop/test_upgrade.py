@@ -34,10 +34,11 @@ from tests.interop.lab.timings import LAN
 from tests.support.waiting import nothing_happens
 
 QUIET_SECONDS = float(os.environ.get("GOSSIP_QUIET_SECONDS", "15"))
+LARGE = 15  # members, of which three are few enough for a sweep
 
 
 class Pool:
-    """Nodes n1 to n6, with a key, at addresses that stay theirs when they are replaced."""
+    """Nodes n1, n2 and so on, with a key, at addresses that stay theirs when they are replaced."""
 
     def __init__(self, stack, release):
         self.stack = stack
@@ -46,7 +47,7 @@ class Pool:
         stack.callback(self.network.close)
         self.nodes = {}
         self.ended = []
-        self.restarted = []  # names, of those that were killed
+        self.restarted = []  # names, of those that were killed or stopped
         self.replaced = []  # (name, from, to): when a node left and its successor came
 
     async def start(self, number, *, old):
@@ -108,13 +109,13 @@ class Pool:
 
 
 @asynccontextmanager
-async def pool_of(release, old):
+async def pool_of(release, old, size=SIZE):
     """A pool in which the nodes of these numbers are of that release."""
     async with AsyncExitStack() as stack:
         pool = Pool(stack, release)
         try:
             await pool.start(1, old=1 in old)
-            others = range(2, SIZE + 1)
+            others = range(2, size + 1)
             await asyncio.gather(*(pool.start(number, old=number in old) for number in others))
             await pool.all_see_all()
             yield pool
@@ -244,6 +245,26 @@ async def test_new_nodes_find_a_silent_member_of_either_release_and_old_ones_not
         for node in pool.nodes.values():
             dropped = await node.call("dropped")
             assert not dropped.keys() & {"unknown_type", "decode"}, node.name
+
+
+@pytest.mark.cell(LARGE, seconds=60)
+@pytest.mark.parametrize("release", [FIFTH])
+async def test_few_survivors_of_both_releases_find_the_lost_members_and_keep_each_other(release):
+    """A stopped process closes no socket, so only timeouts reveal it, as after a power cut."""
+    async with pool_of(release, old=range(1, LARGE + 1, 2), size=LARGE) as pool:
+        old, *new = survivors = [pool.nodes[name] for name in ("n1", "n2", "n4")]
+        lost = [node for node in pool.nodes.values() if node not in survivors]
+        since = {node: len(node.events) for node in survivors}
+        for node in lost:
+            node.signal(signal.SIGSTOP)
+        for kind, node, victim in itertools.product(("silent", "failed"), new, lost):
+            await node.saw(kind, LAN.failed_within(LARGE), since[node], name=victim.name)
+        for node, other in itertools.permutations(survivors, 2):
+            assert not node.count("silent", "failed", since=since[node], name=other.name)
+            assert await node.call("request", name=other.name, payload="there?") == "there?"
+        pool.restarted += [node.name for node in lost]
+        assert not (await old.call("dropped")).keys() & {"unknown_type", "decode"}
+        pool.no_old_node_complained()
 
 
 @pytest.mark.cell(SIZE, seconds=20)

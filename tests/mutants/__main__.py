@@ -33,8 +33,8 @@ TESTS = [
     *(f"tests/{it}" for it in ("app", "link", "topics", "contrib", "store", "virtual")),
     "tests/cli/test_app.py",
     "tests/cli/test_store.py",
-    "tests/postgres/test_engine.py",  # without PostgreSQL these fail, and are not used
-    "tests/postgres/test_faults.py",
+    # Without PostgreSQL these fail, and are not used.
+    *(f"tests/postgres/test_{it}.py" for it in ("engine", "faults", "stalls", "copies")),
     "tests/runtime/test_requests.py",
 ]
 PYTEST = sys.executable, "-P", "-m", "pytest", "--slow", "-p", "no:cacheprovider"

@@ -82,6 +82,20 @@ async def test_a_store_that_stays_down_is_named_as_the_cause_of_a_late_job(world
 
 
 @gossip.sim.test(seeds=1)
+async def test_a_slot_that_cannot_be_claimed_within_its_grace_does_not_run_later(world):
+    job = Job(world, 10, store=STORE, grace=3)
+    await job.pool.add()
+    await job.next_run()
+    [first] = job.slots
+    await asyncio.sleep(first + 9 - time.time())
+    model_at(STORE).fail("down")
+    await asyncio.sleep(7)
+    model_at(STORE).heal()
+    await job.next_run()
+    assert job.slots == [first, first + 20]
+
+
+@gossip.sim.test(seeds=1)
 async def test_a_row_that_cannot_be_read_is_kept_and_stops_its_job_until_it_is_deleted(world):
     job = Job(world, 2, store=STORE, grace=3)
     [worker] = await job.pool.add()

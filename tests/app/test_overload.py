@@ -154,6 +154,15 @@ async def test_callers_wait_while_the_owner_has_no_room_for_their_arguments(worl
 
 
 @gossip.sim.test(seeds=1)
+async def test_by_default_calls_with_large_arguments_wait_in_the_owner(world):
+    owner, caller = await Pool(world, declaring(concurrency=1, timeout=60)).add(2)
+    calls = [on(caller, caller.rest.at("w0", number, 2, bytes(1 << 20))) for number in range(4)]
+    await asyncio.sleep(1)
+    assert (stats_of(owner)["waiting"], stats_of(owner)["refused_total"]) == (3, 0)
+    await asyncio.gather(*calls)
+
+
+@gossip.sim.test(seeds=1)
 async def test_no_call_begins_while_its_caller_does_not_read_the_results(world):
     owner, caller = await Pool(world, declaring(timeout=60, concurrency=2)).add(2)
     calls = [on(caller, caller.rest.at("w0", number, 0.1, size=1 << 20)) for number in range(30)]

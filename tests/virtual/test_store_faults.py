@@ -8,7 +8,7 @@ import gossip
 import gossip.sim
 from gossip._store import limits
 from gossip._store.model import model_at
-from gossip._store.rows import StoreError
+from gossip._store.rows import Conflict, StoreError
 from tests.support.store_suite import Stores, outcomes
 
 URL = "postgresql://site:s3cret@db/site"
@@ -55,6 +55,20 @@ async def test_a_store_that_fails_now_and_then_does_not_flood_the_log(world, cap
             assert await outcomes(store.swap("s", b"large", 0, b"")) == [StoreError]
         await asyncio.sleep(12)
     assert [each.levelname for each in caplog.records] == ["ERROR", "WARNING", "ERROR"]
+
+
+@gossip.sim.test(seeds=1)
+async def test_the_status_counts_conflicts_and_errors_separately(world):
+    async with Stores(URL) as connect:
+        store = await connect()
+        await store.swap("s", b"k", 0, b"first")
+        before = store.status()
+        assert await outcomes(store.swap("s", b"k", 0, b"second")) == [Conflict]
+        model_at(URL).fail("full")
+        writes = [store.swap("s", key, 0, b"") for key in (b"a", b"b")]
+        assert await outcomes(*writes) == [StoreError, StoreError]
+        added = [store.status()[name] - before[name] for name in ("writes", "conflicts", "errors")]
+        assert added == [0, 1, 2]
 
 
 @gossip.sim.test(seeds=1)

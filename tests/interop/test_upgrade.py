@@ -250,7 +250,9 @@ async def test_new_nodes_find_a_silent_member_of_either_release_and_old_ones_not
 @pytest.mark.cell(LARGE, seconds=60)
 @pytest.mark.parametrize("release", [FIFTH])
 async def test_few_survivors_of_both_releases_find_the_lost_members_and_keep_each_other(release):
-    """A stopped process closes no socket, so only timeouts reveal it, as after a power cut."""
+    """A stopped process closes no socket, so only timeouts reveal it, as after a power cut.
+    The new nodes sweep, which must not harm the old one. tests/sim/test_survivors.py checks that
+    a sweep is quick."""
     async with pool_of(release, old=range(1, LARGE + 1, 2), size=LARGE) as pool:
         old, *new = survivors = [pool.nodes[name] for name in ("n1", "n2", "n4")]
         lost = [node for node in pool.nodes.values() if node not in survivors]

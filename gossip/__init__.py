@@ -1,4 +1,4 @@
-"""A gossip core in Cython for Python services, compatible with memberlist and Serf."""
+"""Membership, service discovery and work by key for Python services, with no broker."""
 
 from typing import TYPE_CHECKING
 

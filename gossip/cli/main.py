@@ -185,4 +185,4 @@ def _show_version(context: click.Context, _: click.Parameter, wanted: bool) -> N
     help="Show the version and exit.",
 )
 def main() -> None:
-    """A gossip core in Cython for Python services, compatible with memberlist and Serf."""
+    """Membership, service discovery and work by key for Python services, with no broker."""

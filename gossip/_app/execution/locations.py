@@ -23,8 +23,8 @@ def location_of_exception(error: BaseException) -> str:
 
 
 def location_of_calls(function: Callable[..., Any], tasks: Iterable[asyncio.Task[Any]]) -> str:
-    """Returns the line at which most calls of `function` are now, or "" if none is found. Looks at
-    the stacks of `tasks` and of all threads."""
+    """Returns the line at which most calls of `function` are running or waiting, or "" if none is
+    found. Looks at the stacks of `tasks` and of all threads."""
     if not getattr(sys, "_is_gil_enabled", lambda: True)():
         return ""  # without the GIL, the frames of other threads are not safe to read
     code = getattr(inspect.unwrap(function), "__code__", None)

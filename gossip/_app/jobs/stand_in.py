@@ -64,7 +64,7 @@ class StandIn:
         return moment < self._paused_until
 
     def _hangs_in_run(self, member: str) -> bool:
-        """Whether the member has an unfinished run of the job, and no other reason to be late, such
-        as being silent or a failing store."""
+        """Whether the member seems to hang in the job: it has an unfinished run, it is not silent,
+        and its store works."""
         has_other_fault = member in self._app.silent or self._failover.store_fails(member)
         return member in self._job.unended and not has_other_fault

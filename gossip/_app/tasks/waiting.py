@@ -10,8 +10,8 @@ from gossip._app import limits
 class WaitingKeys:
     """A queue of keys for each former owner.
 
-    A former owner releases all its keys together only when none of them is in use. So that one slow
-    task does not delay the others, the keys at the front of each queue are requested one by one.
+    A former owner's release covers all its keys, so one slow task would delay them all. To avoid
+    that, the keys at the front of each queue are requested one by one.
     """
 
     def __init__(self) -> None:

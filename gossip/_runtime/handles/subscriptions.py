@@ -144,7 +144,8 @@ class Subscription(Generic[E]):
     def close(self) -> None:
         """Ends the subscription. Queued events can still be read."""
         self._closed = True
-        self._snapshot_due |= self._snapshot_waits  # the events that it waits for will not come
+        # A delayed snapshot is due now, because the events that it waits for will not come.
+        self._snapshot_due |= self._snapshot_waits
         self._snapshot_waits = False
         self._hub.remove(self)
         self._wake()

@@ -52,7 +52,7 @@ def _applies_to(config: Config) -> bool:
 
 def _has_single_port(config: Config) -> bool:
     """Whether the node binds one known port, so that a port in GOSSIP_ADVERTISE can apply to it.
-    False if the node may take any free port, or binds a different port than GOSSIP_BIND names."""
+    False if the node may take any free port, or binds a port other than that of GOSSIP_BIND."""
     port = config.bind_address.port
     with suppress(ValueError):
         bind, _ = split_bind(bind_at(os.environ.get("GOSSIP_BIND", "").strip(), port))

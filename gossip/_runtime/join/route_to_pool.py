@@ -129,8 +129,8 @@ class RouteToPool:
 
     async def _join_again(self, peer: Address) -> None:
         """Joins `peer` again after a change of address. Messages that the pool sent to the old
-        address are lost, such as the join intent of a restarted local node. The join fetches that
-        state, and sends this node's join intent again."""
+        address were lost, such as the join intent of another node that restarted on this machine.
+        The join fetches what this node has missed, and sends its own join intent again."""
         driver = self._driver
         await asyncio.sleep(self._interval)
         own = None if driver.closed or driver.leaving else driver.layer.member(driver.name)

@@ -61,7 +61,7 @@ class StoredDict:
             call.before = None
 
     def _on_discard(self, key: bytes) -> None:
-        """Records in each running call by `at` or `at_all` that the change to `key` was discarded.
+        """Adds `key` to the `discarded` list of each running `at` or `at_all` call.
 
         An empty entry that was never stored is ignored, because a mere read of a defaultdict can
         create it. A stored entry that is empty now has really been changed.

@@ -10,17 +10,17 @@ from __future__ import annotations
 import re
 import sys
 import zipfile
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 
 TAG = re.compile(r"-(?:cp311-abi3|cp(3\d+)-cp\1t)-(many|musl)?linux")
 STABLE = ".abi3.so"
 TOP = {"gossip", "gossip_command.py"}
 ALLOWED = {".so", ".py", ".pyi", ".toml"}
 PAGE = "gossip/servers/http/ui/"
+ROOT = Path(__file__).parents[1]
+EXTENSIONS = sorted(source.relative_to(ROOT) for source in ROOT.glob("gossip/**/*.pyx"))
 NEEDED = (
-    "gossip/_core.abi3.so",
-    "gossip/_native/evp.abi3.so",
-    "gossip/_native/calls.abi3.so",
+    *(f"{source.with_suffix('')}{STABLE}" for source in EXTENSIONS),
     "gossip/_core.pyi",
     "gossip/py.typed",
     "gossip/__init__.py",

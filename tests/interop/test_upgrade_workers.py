@@ -69,7 +69,14 @@ async def test_an_earlier_release_gives_its_records_and_sees_a_quick_leave(relea
 @pytest.mark.cell(processes=7, seconds=10)
 @pytest.mark.parametrize("release", [FIFTH, SIXTH])
 async def test_an_earlier_release_spreads_a_leave_that_only_a_sample_gets(release):
-    limits = {"DIRECT_LEAVE_MAX": 2, "DIRECT_LEAVE_SAMPLE": 2, "DIRECT_LEAVE_CONFIRMATIONS": 1}
+    # Serf's leave would take an hour, so the stop returns only if the sample has confirmed it.
+    hour = 3600
+    constants = {
+        "gossip._io.limits.DIRECT_LEAVE_MAX": 2,
+        "gossip._io.limits.DIRECT_LEAVE_SAMPLE": 2,
+        "gossip._io.limits.DIRECT_LEAVE_CONFIRMATIONS": 1,
+        "gossip.node._PROPAGATE_DELAY": hour,  # the longest delay that allows a direct leave
+    }
     async with contextlib.AsyncExitStack() as stack:
         network = stack.enter_context(contextlib.closing(Network()))
         seeds = [network.host(1)]
@@ -77,11 +84,12 @@ async def test_an_earlier_release_spreads_a_leave_that_only_a_sample_gets(releas
         for old in olds:
             await stack.enter_async_context(old)
         new = Node("new", network.host(6), release=None, seeds=seeds)
-        new.settings["limits"] = limits
+        new.settings["constants"] = constants
+        new.settings |= {"leave_propagate_delay": hour, "leave_timeout": hour}
         await stack.enter_async_context(new)
         for node in [*olds, new]:
             await node.sees({"new", *(each.name for each in olds)})
-        await new.call("leave")
+        await new.call("stop")
         for old in olds:
             await old.saw("left", START_SECONDS, name="new")
             assert (old.complaints, old.count("failed")) == ([], 0)

@@ -83,6 +83,8 @@ async def carry_out(node, do, *, name="", payload="", reliable=False, tags=None)
             return {reason: count for reason, count in node.stats().dropped.items() if count}
         case "leave":
             await node.leave()
+        case "stop":  # as at the end of `async with`; only that leave can be a direct one
+            await node.__aexit__(None, None, None)
 
 
 async def main():
@@ -93,8 +95,9 @@ async def main():
     settings = json.loads(await lines.readline())
     if "key" in settings:
         settings["key"] = bytes.fromhex(settings["key"])
-    for name, value in settings.pop("limits", {}).items():  # only today's release has that module
-        setattr(importlib.import_module("gossip._io.limits"), name, value)
+    for path, value in settings.pop("constants", {}).items():  # only for today's release
+        module, _, name = path.rpartition(".")
+        setattr(importlib.import_module(module), name, value)
     node = gossip.Node.from_config(gossip.NodeConfig.lan(**settings))
     events = node.events()
     await node.start()
@@ -109,7 +112,7 @@ async def main():
             write(reply=number, value=await carry_out(node, **command))
         except gossip.GossipError as error:
             write(reply=number, error=str(error))
-        if command["do"] == "leave":
+        if command["do"] in ("leave", "stop"):
             break
     await node.close()
     await asyncio.gather(*readers)

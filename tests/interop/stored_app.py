@@ -47,6 +47,7 @@ def outcome(result):
 def status(node):
     return {
         "name": node.name,
+        "host": node.address.host,
         "port": node.address.port,
         "alive": [member.name for member in node.alive()],
         "problems": [[each.code, each.text] for each in node.problems()],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import ipaddress
 import logging
 from collections.abc import Callable, Iterator
@@ -262,6 +263,23 @@ async def test_two_members_with_one_address_are_told_so(warnings: Warnings) -> N
         await warnings.first(
             "advertises 127.0.0.9:1, the same address as this node: set `advertise`"
         )
+
+
+async def test_a_local_seed_is_not_asked_whether_a_duplicate_address_is_right() -> None:
+    """In Swarm all machines guess the same address, and each corrects it at its first seed."""
+    async with node("first") as first, node("second") as second:
+        assert second._driver is not None
+        advertised = second._driver.advertise_address
+        advertised.is_automatic = True
+        asked = []
+        advertised._request_source = lambda seed, _: asked.append(seed)
+        await second.join(str(first.address))
+        own = second.member("second")
+        other = dataclasses.replace(own, name="other")
+        advertised.handle_event(gossip.MemberJoined(other))
+        assert (asked, second.problems()) == ([], ())
+        advertised.handle_event(gossip.MemberJoined(other))  # the duplicate has not gone away
+        assert ["the same address" in each.text for each in second.problems()] == [True]
 
 
 async def test_a_node_on_loopback_is_told_which_bind_reaches_another_machine(

@@ -40,7 +40,7 @@ class AdvertiseAddress:
         self._tried = {node.address.host}
         self._abandoned: set[str] = set()  # addresses that `follow_route` has replaced
         self._local = addresses.is_local(node.address.host)
-        self._seed: Address | None = None  # the last seed that responded
+        self._seed: Address | None = None  # the last seed on another machine that responded
         self._duplicates: set[str] = set()  # members that have advertised this node's address
         self._warned: dict[str, Address] = {}
         given = config.advertise_address
@@ -108,6 +108,8 @@ class AdvertiseAddress:
 
     def after_join(self, seed: Address) -> None:
         """Called after a successful push/pull with a seed."""
+        if addresses.source_towards(seed) == seed.host:
+            return  # a node on this machine cannot tell which address other machines see
         self._seed = seed
         if self.is_automatic and self._duplicates:
             self._request_source(seed, _no_op)

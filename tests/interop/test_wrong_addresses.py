@@ -23,6 +23,10 @@ def problems(site, code):
     return [text for worker in site.workers() for its, text in worker.problems if its == code]
 
 
+def advertises_its_host(machine):
+    return {each.host for each in machine.workers()} == {machine.host}
+
+
 async def is_told(site, machine, code, *words):
     """`problems()`, the log and `gossip doctor` each have a line with all these words."""
 
@@ -91,6 +95,8 @@ async def test_a_machine_of_which_only_the_first_port_is_reachable_is_named(mode
 async def test_a_frozen_worker_a_crash_and_a_cut_cable_are_not_taken_for_wrong_addresses():
     async with site_in(networks.Swarm) as site:
         await site.start_pool()
+        # A worker that is frozen before it has corrected its guess does have a wrong address.
+        await until(lambda: all(map(advertises_its_host, site.machines)), TOLD_SECONDS, every=0.1)
         first, second, third = site.machines
         frozen, crashing = (max(it.workers(), key=lambda each: each.port) for it in (first, second))
         os.kill(frozen.pid, signal.SIGSTOP)
@@ -102,7 +108,7 @@ async def test_a_frozen_worker_a_crash_and_a_cut_cable_are_not_taken_for_wrong_a
         await fault_lasts(CHECK_SECONDS)
         for machine in site.machines:
             assert not re.findall("GOSSIP_ADVERTISE|GOSSIP_BIND", machine.log())
-            assert {each.host for each in machine.workers()} == {machine.host}
+            assert advertises_its_host(machine)
 
 
 @pytest.mark.cell(processes=5, seconds=20)
@@ -114,7 +120,7 @@ async def test_workers_leave_the_variable_to_the_agent_of_their_machine(release)
         options = "--bind=0.0.0.0:7946", f"--key-file={site.folder / 'key'}"
         async with agent_in([*machine.inside, "env", *variables], "agent", *options):
             await site.start(machine)
-            assert {each.host for each in machine.workers()} == {machine.host}
+            assert advertises_its_host(machine)
 
 
 class TwoNetworks(networks.Flat):

@@ -237,7 +237,7 @@ async def test_the_address_of_a_sidecar_is_not_taken_for_the_source(machine: Mac
         assert a.address.host == "192.168.1.5"
 
 
-async def test_a_node_that_asks_itself_through_a_published_port_keeps_the_address_of_its_host(
+async def test_a_node_behind_a_published_port_ignores_the_source_that_its_own_machine_sees(
     machine: Machine,
 ) -> None:
     machine.interfaces += [("eth0", "172.17.0.2")]
@@ -246,7 +246,13 @@ async def test_a_node_that_asks_itself_through_a_published_port_keeps_the_addres
         assert a._driver is not None
         host = gossip.Address("192.0.2.12", a.address.port)
         other_host = gossip.Address("192.0.2.11", a.address.port)
-        for asked, source in (other_host, host.host), (host, "172.17.0.1"):
+        answers = [
+            (other_host, host.host),
+            (host, "172.17.0.1"),  # the node itself, through the gateway
+            (gossip.Address(host.host, 1), "172.17.0.1"),  # another worker, through the gateway
+            (gossip.Address("172.17.0.2", 1), "172.17.0.2"),  # another worker, directly
+        ]
+        for asked, source in answers:
             answer = asyncio.get_running_loop().create_future()
             answer.set_result(ipaddress.ip_address(source).packed)
             a._driver.advertise_address._on_source(asked, list, answer)

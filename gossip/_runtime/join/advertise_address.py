@@ -225,9 +225,10 @@ class AdvertiseAddress:
         node, current = self._node, self._node.address
         if node.closed or future.cancelled():
             return
-        if other == current and self.is_automatic and not self._local:
-            # The request came back to this node through a port mapping, so the reported source is
-            # only the gateway's address.
+        is_same_machine = other.host == current.host or addresses.is_local(other.host)
+        if is_same_machine and self.is_automatic and not self._local:
+            # This node is behind a port mapping. A node on the same machine sees only a private
+            # address or the gateway's, and other machines can reach neither.
             report_other_cause()
             return
         host = self._source_at(other, b"" if future.exception() else future.result())

@@ -13,6 +13,7 @@ import pytest
 
 import gossip
 from gossip._io import addresses
+from gossip._runtime.join.route_to_pool import RouteToPool
 from tests.support.nodes import QUICK, SECONDS_MAX, node, serf_node
 
 pytestmark = pytest.mark.sockets
@@ -257,6 +258,26 @@ async def test_a_node_behind_a_published_port_ignores_the_source_that_its_own_ma
             answer.set_result(ipaddress.ip_address(source).packed)
             a._driver.advertise_address._on_source(asked, list, answer)
         assert (a.address, a.problems()) == (host, ())
+
+
+@pytest.mark.parametrize(("other_member", "kept"), [("10.0.0.5", True), ("10.0.0.6", False)])
+async def test_joining_a_local_node_does_not_undo_an_address_that_leads_to_other_machines(
+    machine: Machine, other_member: str, kept: bool
+) -> None:
+    guess, overlay = "172.18.0.2", "10.0.0.6"
+    machine.interfaces += [("eth0", guess), ("eth1", overlay)]
+    machine.routes = {"10.0.0.0/24": overlay, "0.0.0.0/0": guess}
+    async with node("a", bind="0.0.0.0:0", plaintext=True) as a:
+        assert a._driver is not None
+        advertised = a._driver.advertise_address
+        address = gossip.Address(other_member, 7946)
+        members = [dataclasses.replace(a.member("a"), name="b", address=address)]
+        route = RouteToPool(a._driver, a._config, None)
+        route._members_at = lambda _: asyncio.sleep(0, members)
+        advertised.connected(overlay)  # a member dials the port of the crashed predecessor
+        await route.ask_local_nodes([gossip.Address(guess, 7946)])
+        advertised.connected(guess)
+        assert a.address.host == (overlay if kept else guess)
 
 
 async def test_two_members_with_one_address_are_told_so(warnings: Warnings) -> None:

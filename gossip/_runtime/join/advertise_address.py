@@ -96,6 +96,13 @@ class AdvertiseAddress:
             self._abandoned.add(before.host)
             self._log_route(before)
 
+    def keep_correction(self) -> None:
+        """If a connection has replaced the first guess, keeps the new address as `follow_route`
+        does."""
+        if replaced := self._tried - {self._node.address.host}:
+            self._follows_route = True
+            self._abandoned |= replaced
+
     def before_dial(self, seed: Address) -> None:
         """Called before a seed is dialed: warns if this node is on loopback and the seed is
         remote."""

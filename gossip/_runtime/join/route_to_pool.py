@@ -59,6 +59,10 @@ class RouteToPool:
         them, because they would spread a wrong address to the whole pool."""
         for members in await asyncio.gather(*map(self._members_at, nodes[:PATHS_PROBED])):
             await self._decide(members, None)
+            # After a restart, other machines still dial this port, and such a connection may have
+            # corrected the address first. The connection to a local node must not undo that.
+            if any(map(self._is_routed_from_own_address, filter(is_live, members))):
+                self._driver.advertise_address.keep_correction()
 
     @asynccontextmanager
     async def dialing(self, seed: Address) -> AsyncIterator[None]:
@@ -89,6 +93,11 @@ class RouteToPool:
     def _has_not_moved(self, name: str) -> bool:
         member = self._driver.layer.member(name)
         return member is None or member.address == self._unmoved[name]
+
+    def _is_routed_from_own_address(self, member: Member) -> bool:
+        """Whether the member is on another machine, and the advertised address leads to it."""
+        source = addresses.source_towards(member.address)
+        return source == self._driver.address.host and source != member.address.host
 
     def _casts_doubt(self, seed: Address) -> bool:
         return self._is_guess and self._other_source(seed) is not None

@@ -260,9 +260,16 @@ async def test_a_node_behind_a_published_port_ignores_the_source_that_its_own_ma
         assert (a.address, a.problems()) == (host, ())
 
 
-@pytest.mark.parametrize(("other_member", "kept"), [("10.0.0.5", True), ("10.0.0.6", False)])
+@pytest.mark.parametrize(
+    ("hosts", "kept"),
+    [
+        (["10.0.0.5", "10.0.0.6"], True),
+        (["10.0.0.6"], False),  # only this machine
+        (["10.0.0.5", "172.18.0.9"], False),  # one member is in the network of the guess
+    ],
+)
 async def test_joining_a_local_node_does_not_undo_an_address_that_leads_to_other_machines(
-    machine: Machine, other_member: str, kept: bool
+    machine: Machine, hosts: list[str], kept: bool
 ) -> None:
     guess, overlay = "172.18.0.2", "10.0.0.6"
     machine.interfaces += [("eth0", guess), ("eth1", overlay)]
@@ -270,10 +277,13 @@ async def test_joining_a_local_node_does_not_undo_an_address_that_leads_to_other
     async with node("a", bind="0.0.0.0:0", plaintext=True) as a:
         assert a._driver is not None
         advertised = a._driver.advertise_address
-        address = gossip.Address(other_member, 7946)
-        members = [dataclasses.replace(a.member("a"), name="b", address=address)]
+        members = [
+            dataclasses.replace(a.member("a"), name=host, address=gossip.Address(host, 7946))
+            for host in hosts
+        ]
         route = RouteToPool(a._driver, a._config, None)
         route._members_at = lambda _: asyncio.sleep(0, members)
+        route._is_guess = False  # the test of the guess would send packets
         advertised.connected(overlay)  # a member dials the port of the crashed predecessor
         await route.ask_local_nodes([gossip.Address(guess, 7946)])
         advertised.connected(guess)

@@ -97,8 +97,8 @@ class AdvertiseAddress:
             self._log_route(before)
 
     def keep_correction(self) -> None:
-        """If a connection has replaced the first guess, keeps the new address as `follow_route`
-        does."""
+        """If a connection has replaced the first guess, keeps the new address: later connections do
+        not change it, and the node never returns to the guess."""
         if replaced := self._tried - {self._node.address.host}:
             self._follows_route = True
             self._abandoned |= replaced

@@ -61,7 +61,7 @@ class RouteToPool:
             await self._decide(members, None)
             # After a restart, other machines still dial this port, and such a connection may have
             # corrected the address first. The connection to a local node must not undo that.
-            if any(map(self._is_routed_from_own_address, filter(is_live, members))):
+            if _sources_towards_other_machines(members) == {self._driver.address.host}:
                 self._driver.advertise_address.keep_correction()
 
     @asynccontextmanager
@@ -93,11 +93,6 @@ class RouteToPool:
     def _has_not_moved(self, name: str) -> bool:
         member = self._driver.layer.member(name)
         return member is None or member.address == self._unmoved[name]
-
-    def _is_routed_from_own_address(self, member: Member) -> bool:
-        """Whether the member is on another machine, and the advertised address leads to it."""
-        source = addresses.source_towards(member.address)
-        return source == self._driver.address.host and source != member.address.host
 
     def _casts_doubt(self, seed: Address) -> bool:
         return self._is_guess and self._other_source(seed) is not None
@@ -214,3 +209,10 @@ class RouteToPool:
 
     def close(self) -> None:
         pass
+
+
+def _sources_towards_other_machines(members: Sequence[Member]) -> set[str]:
+    """The local IP addresses that lead to the live members on other machines."""
+    hosts = {each.address.host: each.address for each in members if is_live(each)}
+    sources = {host: addresses.source_towards(address) for host, address in hosts.items()}
+    return {source for host, source in sources.items() if source != host}

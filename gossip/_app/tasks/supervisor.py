@@ -93,7 +93,8 @@ class Supervisor:
             if not await self._ask_for_waiting_keys():
                 await changed.wait()
 
-    def _keys_to_check(self) -> Iterable[bytes]:
+    def _keys_to_check(self) -> Iterable[bytes | None]:
+        """Yields None for each key that it skips, so that the caller can slice that work, too."""
         due, self._due = self._due, {}
         waits, self._waits = self._waits, self._ownership.waits
         before = self._checked_for
@@ -101,7 +102,7 @@ class Supervisor:
         # back while the keys were checked.
         self._checked_for = self.keys.owners(), self._ownership.dropped_at
         if self._checked_for != before:
-            others = (key for key in self.keys.all() if key not in self.runner.runs)
+            others = (None if key in self.runner.runs else key for key in self.keys.all())
             return chain([*self.runner.runs], self._waiting.all(), [*self._refused], others)
         waiting = self._waiting.all() if waits is not self._waits else []
         return chain(due, waiting, self._refused_with_room())
@@ -123,10 +124,11 @@ class Supervisor:
         await asyncio.sleep(0)
         return fronts != self._waiting.fronts()
 
-    async def _check_each(self, keys: Iterable[bytes], *, ask: bool = False) -> None:
+    async def _check_each(self, keys: Iterable[bytes | None], *, ask: bool = False) -> None:
         work = 0
         for key in keys:
-            work += limits.TASK_CHANGE_CHECKS if self._check(key, ask) else 1
+            has_changed = key is not None and self._check(key, ask)
+            work += limits.TASK_CHANGE_CHECKS if has_changed else 1
             if work >= limits.TASK_SLICE_CHECKS:
                 work = 0
                 await asyncio.sleep(0)

@@ -289,8 +289,9 @@ async def test_all_tasks_start_if_a_worker_comes_and_goes_while_the_keys_are_che
 ):
     async def check_slowly(supervisor, keys, ask=False):
         for key in keys:
-            supervisor._check(key, ask)
-            await asyncio.sleep(0.5)
+            if key is not None:
+                supervisor._check(key, ask)
+                await asyncio.sleep(0.5)
 
     monkeypatch.setattr(Supervisor, "_check_each", check_slowly)
     fleet = Fleet(world)

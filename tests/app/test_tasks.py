@@ -13,6 +13,7 @@ import gossip.blocking
 import gossip.sim
 from gossip._app import limits
 from gossip._app.ownership.view import Servers
+from gossip._app.tasks.entry_keys import EntryKeys
 from gossip._app.tasks.supervisor import Supervisor
 from tests.app.fleet import DEVICES, Fleet, problems, stats
 from tests.app.pool import Pool, on
@@ -396,6 +397,27 @@ async def test_sleeping_tasks_cause_no_wake_up(world, form, monkeypatch):
     monkeypatch.setattr(Supervisor, "_keys_to_check", lambda it: wakes.append(it) or check(it))
     await asyncio.sleep(120)
     assert not wakes
+
+
+@story
+async def test_the_keys_of_running_tasks_are_skipped_in_slices(world, monkeypatch):
+    fleet = Fleet(world, "dict")
+    await fleet.start(1)
+    all_keys, counts = EntryKeys.all, []
+
+    def counted(keys):
+        this_turn = []
+        for key in all_keys(keys):
+            this_turn.append(key)
+            counts.append(len(this_turn))
+            asyncio.get_running_loop().call_soon(this_turn.clear)
+            yield key
+
+    monkeypatch.setattr(limits, "TASK_SLICE_CHECKS", 3)
+    monkeypatch.setattr(EntryKeys, "all", counted)
+    await fleet.pool.add()
+    await fleet.settled()
+    assert max(counts) == 3
 
 
 @story

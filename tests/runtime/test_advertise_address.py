@@ -8,6 +8,7 @@ import ipaddress
 import logging
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -282,7 +283,7 @@ async def test_joining_a_local_node_does_not_undo_an_address_that_leads_to_other
             for host in hosts
         ]
         route = RouteToPool(a._driver, a._config, None)
-        route._members_at = lambda _: asyncio.sleep(0, members)
+        route._members_at = AsyncMock(return_value=members)
         route._is_guess = False  # the test of the guess would send packets
         advertised.connected(overlay)  # a member dials the port of the crashed predecessor
         await route.ask_local_nodes([gossip.Address(guess, 7946)])

@@ -37,10 +37,10 @@ class AdvertiseAddress:
         self._advertise = config.advertise
         self.is_automatic = config.advertise is None and addresses.is_unspecified(bound.host)
         self._unreached_ns = round(limits.UNREACHED_PROBES * config.probe_interval * 1e9)
-        self._tried = {node.address.host}
+        self._tried = {node.address.host}  # every IP address that this node has advertised
         self._abandoned: set[str] = set()  # addresses that `follow_route` has replaced
         self._local = addresses.is_local(node.address.host)
-        self._seed: Address | None = None  # the last seed on another machine that responded
+        self._seed: Address | None = None  # the last seed at another IP address that responded
         self._duplicates: set[str] = set()  # members that have advertised this node's address
         self._warned: dict[str, Address] = {}
         given = config.advertise_address
@@ -115,7 +115,7 @@ class AdvertiseAddress:
 
     def after_join(self, seed: Address) -> None:
         """Called after a successful push/pull with a seed."""
-        if addresses.source_towards(seed) == seed.host:
+        if seed.host in self._tried:
             return  # a node on this machine cannot tell which address other machines see
         self._seed = seed
         if self.is_automatic and self._duplicates:
@@ -232,8 +232,7 @@ class AdvertiseAddress:
         node, current = self._node, self._node.address
         if node.closed or future.cancelled():
             return
-        is_same_machine = other.host == current.host or addresses.is_local(other.host)
-        if is_same_machine and self.is_automatic and not self._local:
+        if other.host in self._tried and self.is_automatic and not self._local:
             # This node is behind a port mapping. A node on the same machine sees only a private
             # address or the gateway's, and other machines can reach neither.
             report_other_cause()

@@ -320,6 +320,24 @@ async def test_a_local_seed_is_not_asked_whether_a_duplicate_address_is_right() 
         assert ["the same address" in each.text for each in second.problems()] == [True]
 
 
+@pytest.mark.parametrize(("seed", "is_asked"), [("10.255.0.6", False), ("10.255.0.7", True)])
+async def test_a_seed_at_another_interface_of_this_machine_is_not_asked_for_the_source(
+    machine: Machine, seed: str, is_asked: bool
+) -> None:
+    guess, ingress = "172.18.0.2", "10.255.0.6"
+    machine.interfaces += [("eth0", guess), ("eth1", ingress)]
+    machine.routes = {"10.255.0.0/24": ingress, "0.0.0.0/0": guess}
+    async with node("a", bind="0.0.0.0:0", plaintext=True) as a:
+        assert a._driver is not None
+        advertised = a._driver.advertise_address
+        asked = []
+        advertised._request_source = lambda other, _: asked.append(other.host)
+        advertised.after_join(gossip.Address(seed, 7946))
+        duplicate = dataclasses.replace(a.member("a"), name="other")
+        advertised.handle_event(gossip.MemberJoined(duplicate))
+        assert asked == ([seed] if is_asked else [])
+
+
 async def test_a_node_on_loopback_is_told_which_bind_reaches_another_machine(
     machine: Machine, warnings: Warnings
 ) -> None:

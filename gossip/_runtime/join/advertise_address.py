@@ -40,7 +40,7 @@ class AdvertiseAddress:
         self._tried = {node.address.host}  # every IP address that this node has advertised
         self._abandoned: set[str] = set()  # addresses that `follow_route` has replaced
         self._local = addresses.is_local(node.address.host)
-        self._seed: Address | None = None  # the last seed at another IP address that responded
+        self._seed: Address | None = None  # the last seed on another machine that responded
         self._duplicates: set[str] = set()  # members that have advertised this node's address
         self._warned: dict[str, Address] = {}
         given = config.advertise_address
@@ -115,10 +115,12 @@ class AdvertiseAddress:
 
     def after_join(self, seed: Address) -> None:
         """Called after a successful push/pull with a seed."""
-        if seed.host in self._tried:
+        if not self.is_automatic:
+            return
+        if self._is_on_this_machine(seed):
             return  # a node on this machine cannot tell which address other machines see
         self._seed = seed
-        if self.is_automatic and self._duplicates:
+        if self._duplicates:
             self._request_source(seed, _no_op)
 
     # Diagnosing failures.
@@ -203,7 +205,7 @@ class AdvertiseAddress:
         report_other_cause = (
             partial(self._warn, member.name, member.address, text) if lives else _no_op
         )
-        if self.is_automatic and self._seed is not None:
+        if self._seed is not None:
             self._request_source(self._seed, report_other_cause)
         elif not self.is_automatic or member.name in self._duplicates:
             report_other_cause()
@@ -232,7 +234,7 @@ class AdvertiseAddress:
         node, current = self._node, self._node.address
         if node.closed or future.cancelled():
             return
-        if other.host in self._tried and self.is_automatic and not self._local:
+        if self.is_automatic and not self._local and self._is_on_this_machine(other):
             # This node is behind a port mapping. A node on the same machine sees only a private
             # address or the gateway's, and other machines can reach neither.
             report_other_cause()
@@ -269,6 +271,11 @@ class AdvertiseAddress:
         if addresses.is_unspecified(self._bound.host):
             return addresses.source_towards(other)
         return self._bound.host
+
+    def _is_on_this_machine(self, other: Address) -> bool:
+        """Whether `other` is at a local IP address, or at one that this node has advertised. Behind
+        a port mapping, the machine's address is only the second kind."""
+        return other.host in self._tried or addresses.source_towards(other) == other.host
 
     def _is_taken(self, host: str) -> bool:
         """Whether another member is at this address."""

@@ -156,10 +156,10 @@ class Stats(Jsonable, Value):
         encrypted: whether this node encrypts outgoing traffic.
         aead: the encryption backend: `evp:ssl` and `evp:system` call OpenSSL without the GIL,
             `cryptography` needs the GIL. None without a key.
-        packets_received: UDP packets received.
-        packets_sent: UDP packets sent.
-        bytes_received: UDP bytes received.
-        bytes_sent: UDP bytes sent.
+        packets_received: packets received, over UDP or the TCP transport.
+        packets_sent: packets sent.
+        bytes_received: the bytes of the packets received.
+        bytes_sent: the bytes of the packets sent.
         dropped: discarded packets or messages, by reason.
         send_errors: packets that the system refused to send, by the name of the error (`EPERM`).
         receive_errors: failed reads of the UDP socket.

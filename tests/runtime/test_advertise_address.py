@@ -320,7 +320,9 @@ async def test_a_local_seed_is_not_asked_whether_a_duplicate_address_is_right() 
         assert ["the same address" in each.text for each in second.problems()] == [True]
 
 
-@pytest.mark.parametrize(("seed", "is_asked"), [("10.255.0.6", False), ("10.255.0.7", True)])
+@pytest.mark.parametrize(
+    ("seed", "is_asked"), [("10.255.0.6", False), ("127.0.1.1", False), ("10.255.0.7", True)]
+)
 async def test_a_seed_at_another_interface_of_this_machine_is_not_asked_for_the_source(
     machine: Machine, seed: str, is_asked: bool
 ) -> None:

@@ -275,7 +275,9 @@ class AdvertiseAddress:
     def _is_on_this_machine(self, other: Address) -> bool:
         """Whether `other` is at a local IP address, or at one that this node has advertised. Behind
         a port mapping, the machine's address is only the second kind."""
-        return other.host in self._tried or addresses.source_towards(other) == other.host
+        if other.host in self._tried or addresses.is_loopback(other.host):
+            return True
+        return any(str(ip) == other.host for _, ip in addresses.local_addresses())
 
     def _is_taken(self, host: str) -> bool:
         """Whether another member is at this address."""

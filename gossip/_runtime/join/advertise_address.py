@@ -273,10 +273,11 @@ class AdvertiseAddress:
         return self._bound.host
 
     def _is_on_this_machine(self, other: Address) -> bool:
-        """Whether `other` is at a local IP address, or at one that this node has advertised. Behind
-        a port mapping, the machine's address is only the second kind."""
+        """Whether `other` runs on this machine. An address that this node has advertised counts
+        too, because a container behind a port mapping has no interface with its host's address."""
         if other.host in self._tried or addresses.is_loopback(other.host):
             return True
+        # Not `addresses.is_local`: with `ip_nonlocal_bind` set, it is true for every address.
         return any(str(ip) == other.host for _, ip in addresses.local_addresses())
 
     def _is_taken(self, host: str) -> bool:

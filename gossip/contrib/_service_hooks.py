@@ -50,8 +50,7 @@ def attach(service: WorkerService, name: str, server: Any) -> None:
         # A gunicorn worker that has no SIGTERM handler is a uvicorn worker. Skip it here, because
         # `attach` is called for it again later, with the name "uvicorn".
         if callable(signal.getsignal(signal.SIGTERM)):
-            wait(service.register, addresses_of(server.sockets))
-            _drain_at_sigterm(service, server)
+            _attach_to_gunicorn(service, server)
     elif name == "development":
         wait(service.register, addresses_of([server.socket]))
     elif name == "uwsgi":  # uWSGI's sockets may not speak HTTP, so the setting must name the port
@@ -126,6 +125,13 @@ def _wrap_main_loop(main_loop: Callable[[Any], Awaitable[None]]) -> Callable[...
                     await service.started.call(service.drain)
 
     return register_and_drain
+
+
+def _attach_to_gunicorn(service: WorkerService, worker: Any) -> None:
+    # Install the handler first, because callers may connect before `register` has returned.
+    _drain_at_sigterm(service, worker)
+    if worker.alive:  # false if SIGTERM came while the worker imported the program
+        service.started.wait(service.register, addresses_of(worker.sockets))
 
 
 def _drain_at_sigterm(service: WorkerService, worker: Any) -> None:

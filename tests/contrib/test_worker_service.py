@@ -69,6 +69,30 @@ def look():
     node.get = None  # in a command it waits for the node's thread, too long for each request
     print(len(services().own), len(services().find("web")))
 """,
+    "slow_to_serve": """
+from gossip.blocking.lazy_node import StartedNode
+from on_flask import app
+
+def wait_and_pause(self, work, *arguments, wait=StartedNode.wait):
+    result = wait(self, work, *arguments)
+    if work.__name__ == "register":
+        input()
+    return result
+
+StartedNode.wait = wait_and_pause
+""",
+    "stopped_at_import": """
+import signal
+from on_flask import app
+
+signal.raise_signal(signal.SIGTERM)
+""",
+    "report_at_exit": """
+def worker_exit(server, worker):
+    from on_flask import services
+
+    print(len(services().own), flush=True)
+""",
     "on_django": """
 import time
 from django.conf import settings
@@ -226,6 +250,27 @@ async def test_a_busy_sync_worker_answers_its_backlog_although_it_gets_two_signa
             assert b"200 OK" in await reader.read()
             writer.close()
         assert await ended(server) == 0
+
+
+@pytest.mark.slow
+async def test_a_worker_that_is_stopped_right_after_it_has_registered_answers_its_backlog(pool):
+    async with pool() as pool:
+        server = pool.start(f"{GUNICORN} slow_to_serve:app", stdin=subprocess.PIPE)
+        await pool.registered(server)
+        reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+        writer.write(b"POST /work HTTP/1.0\r\n\r\n")
+        os.killpg(server.pid, signal.SIGTERM)
+        print(file=server.stdin, flush=True)
+        assert b"200 OK" in await reader.read()
+        writer.close()
+        assert await ended(server) == 0
+
+
+@pytest.mark.slow
+async def test_a_worker_that_is_stopped_while_it_imports_the_program_does_not_register(pool):
+    async with pool() as pool:
+        server = pool.start(f"{GUNICORN} --config python:report_at_exit stopped_at_import:app")
+        assert await asyncio.to_thread(server.stdout.readline) == "0\n"
 
 
 @pytest.mark.slow

@@ -157,6 +157,21 @@ def test_a_process_that_soon_runs_again_at_another_address_needs_no_excuse() -> 
     assert [event[5] for event in solo.events_of("failed", target.name)] == ["crashed"] * 2
 
 
+@pytest.mark.parametrize("refutes_first", [False, True])
+def test_a_crash_is_detected_at_the_new_address_of_a_member_whose_old_one_refused(
+    refutes_first: bool,
+) -> None:
+    solo, target = accused(FIRST)
+    if refutes_first:
+        solo.hear(target.alive(CLOCK_SECONDS + 1, run=FIRST))
+    moved = solo.puppet("target", incarnation=CLOCK_SECONDS + 2)
+    solo.hear(moved.alive(run=FIRST), source=moved)
+    assert solo.row(b"target")[1] == moved.ip
+    moved.gone = True
+    solo.run_for(10 * SECOND)
+    assert [event[5] for event in solo.events_of("failed", target.name)] == ["crashed"]
+
+
 def test_one_whom_any_member_reaches_has_the_time_of_other_suspects() -> None:
     solo, target = probing(helpers=6)
     solo.run_while(lambda: not solo.events_of("suspected"), limit=SECOND)

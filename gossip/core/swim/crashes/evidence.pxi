@@ -126,6 +126,14 @@ cdef bint member_excuse(swim_t* s, member_t* row) noexcept nogil:
     return True
 
 
+cdef void forget_refusals(swim_t* s, member_t* row) noexcept nogil:
+    """Handle a member's change of address. Refusals at the previous address say nothing about the
+    new one, so they neither accuse nor excuse the member."""
+    if row.flags & MEMBER_ACCUSED:
+        gossip_urgently(s)
+    row.flags &= ~(MEMBER_ACCUSED | MEMBER_EXCUSED)
+
+
 cdef void clear_crash_suspicion(swim_t* s, member_t* row, const alive_t* alive) noexcept nogil:
     """Handle an alive claim of a member that was suspected of a crash. If the claim comes from the
     same process, the suspicion was wrong, and the member's refusals are ignored for a while.

@@ -204,6 +204,9 @@ UNREACHED_PROBES: Final = 5
 """A node that no member has pinged for this many probe intervals suspects that its advertised
 address is wrong."""
 
+ADDRESS_CORRECTION_SECONDS: Final = 3.0
+"""How long a member has to correct a wrongly guessed address, before that counts as a fault."""
+
 NAMES_LOGGED: Final = 8
 """Maximum member names listed in one log line."""
 

@@ -130,7 +130,7 @@ def _wrap_main_loop(main_loop: Callable[[Any], Awaitable[None]]) -> Callable[...
 def _attach_to_gunicorn(service: WorkerService, worker: Any) -> None:
     # Install the handler first, because callers may connect before `register` has returned.
     _drain_at_sigterm(service, worker)
-    if worker.alive:  # false if SIGTERM came while the worker imported the program
+    if worker.alive:  # false if SIGTERM came while the worker was starting
         service.started.wait(service.register, addresses_of(worker.sockets))
 
 

@@ -13,7 +13,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 import gossip
-from gossip._io import addresses
+from gossip._io import addresses, limits
 from gossip._runtime.join.route_to_pool import RouteToPool
 from tests.support.nodes import QUICK, SECONDS_MAX, node, serf_node
 
@@ -226,6 +226,45 @@ async def test_a_member_that_is_still_in_the_abandoned_network_casts_no_doubt_on
         a._driver.advertise_address.follow_route("127.0.0.7")
         a._driver.advertise_address._on_source(gossip.Address("127.0.0.2", 1), list, answer)
         assert (a.address.host, a.problems(), warnings.all) == ("127.0.0.7", (), [])
+
+
+async def test_a_node_that_guessed_wrong_blames_only_the_members_that_keep_their_address(
+    warnings: Warnings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "ADDRESS_CORRECTION_SECONDS", 0.01)
+    async with node("a") as a, node("moved") as moved, node("stays") as stays:
+        assert a._driver is not None
+        await a.join(str(moved.address), str(stays.address))
+        advertised = a._driver.advertise_address
+        advertised._tried.add("127.0.0.7")
+        before = dataclasses.replace(a.member("moved"), address=gossip.Address("127.0.0.8", 1))
+        advertised.report_wrong_address(before, "127.0.0.1")
+        advertised.report_wrong_address(a.member("stays"), "127.0.0.9")
+        assert warnings.all == []
+        await warnings.first("stays does not answer")
+        assert len(warnings.all) == len(a.problems()) == 1
+
+
+@pytest.mark.parametrize("outcome", ["moves", "is reached", "stays unreached"])
+async def test_a_guessed_address_is_blamed_only_if_it_stays_unreached(
+    outcome: str, warnings: Warnings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "ADDRESS_CORRECTION_SECONDS", 0.01)
+    async with node("a", bind="127.0.0.1:0") as a:
+        assert a._driver is not None
+        advertised, loop = a._driver.advertise_address, asyncio.get_running_loop()
+        advertised.is_automatic = True
+        answer = loop.create_future()
+        answer.set_result(bytes([127, 0, 0, 7]))
+        advertised._on_source(gossip.Address("127.0.0.2", 1), list, answer, may_move=False)
+        if outcome == "moves":
+            advertised.follow_route("127.0.0.7")
+        elif outcome == "is reached":
+            advertised.confirm()
+        is_due = asyncio.Event()
+        loop.call_later(limits.ADDRESS_CORRECTION_SECONDS, is_due.set)
+        await is_due.wait()
+        assert len(warnings.all) == len(a.problems()) == (outcome == "stays unreached")
 
 
 async def test_the_address_of_a_sidecar_is_not_taken_for_the_source(machine: Machine) -> None:

@@ -628,8 +628,8 @@ class Driver:
                 )
             case ("excused", row, seconds):
                 member = self.layer.member_of(row)
-                if not self.advertise_address.has_warned_about(member):
-                    self.reporter.false_crash(member, seconds, clock.monotonic())
+                report = partial(self._report_false_crash, member, seconds)
+                self.advertise_address.unless_corrected(member, report)
             case ("narrow", row, size):
                 member = self.layer.member_of(row)
                 self.reporter.small_mtu(member, size, clock.monotonic())
@@ -647,6 +647,10 @@ class Driver:
     def _unstable_names(self) -> list[str]:
         members = self.layer.members() if self.core.stats()["members_unstable"] else ()
         return [each.name for each in members if each.unstable]
+
+    def _report_false_crash(self, member: Member, seconds: int) -> None:
+        if not self.advertise_address.has_warned_about(member):
+            self.reporter.false_crash(member, seconds, clock.monotonic())
 
     def _report_udp(self, member: Member, error: int, *, tcp: bool) -> None:
         bound, now = self.sockets.address, clock.monotonic()

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from gossip._core_events import ROW_INCARNATION, ROW_IP, packed
+from gossip._core_events import ROW_INCARNATION, ROW_IP, ROW_PORT, packed
 from gossip._io import addresses, clock, limits
 from gossip._runtime.drivers.layer_interface import DriverInterface
 from gossip.config import Config
@@ -43,6 +43,7 @@ class AdvertiseAddress:
         self._seed: Address | None = None  # the last seed on another machine that responded
         self._duplicates: set[str] = set()  # members that have advertised this node's address
         self._warned: dict[str, Address] = {}
+        self._delayed_warning: asyncio.TimerHandle | None = None
         given = config.advertise_address
         self._has_fixed_port = given is not None and given.port != 0
         self._shares_settings = config.bind_or_free  # with the other workers of its machine
@@ -158,6 +159,7 @@ class AdvertiseAddress:
 
     def confirm(self) -> None:
         """Clears the `advertise` problem. Called when another machine has reached this node."""
+        self._cancel_delayed_warning()
         if not self._has_port_of_another:
             self._node.problems.resolve("advertise", self._node.name)
 
@@ -169,7 +171,25 @@ class AdvertiseAddress:
             f"packets come from {source}: set `advertise` on that node, or GOSSIP_ADVERTISE, to "
             "an address that the others can reach"
         )
-        self._warn(member.name, member.address, text)
+        self.unless_corrected(member, partial(self._warn, member.name, member.address, text))
+
+    def unless_corrected(self, member: Member, report: Callable[[], None]) -> None:
+        """Calls `report`, which blames a member's address, unless the member corrects it soon.
+
+        Waits only if this node has corrected its own address. Other members may have made the same
+        mistake, and will correct it when they test their address against this node.
+        """
+        node = self._node
+
+        def report_if_unchanged() -> None:
+            row = None if node.closed else node.core.member(encode_name(member.name))
+            if row is not None and Address.from_bytes(row[ROW_IP], row[ROW_PORT]) == member.address:
+                report()
+
+        if len(self._tried) > 1:
+            node.loop.call_later(limits.ADDRESS_CORRECTION_SECONDS, report_if_unchanged)
+        else:
+            report()
 
     def has_warned_about(self, member: Member) -> bool:
         """Whether a warning about this member's advertised address was already logged."""
@@ -259,7 +279,10 @@ class AdvertiseAddress:
                 "others can reach; if that address is not on this machine, forward its port "
                 f"{current.port} to this node, UDP and TCP"
             )
-            self._warn(node.name, current, text)
+            if self.is_automatic and addresses.is_local(host):
+                self._warn_later(text)  # `route_to_pool.py` may be about to choose `host`
+            else:
+                self._warn(node.name, current, text)
 
     def _source_at(self, other: Address, reported: bytes) -> str:
         """Returns the IP address from which this node's traffic reaches `other`. Uses the address
@@ -307,6 +330,7 @@ class AdvertiseAddress:
         if node.closed or not node.core.move(packed(to), to.port, clock.monotonic_ns(), introduced):
             return False
         node.address = to
+        self._cancel_delayed_warning()
         self._tried.add(host)
         self._local = addresses.is_local(host)
         node.pump()
@@ -363,6 +387,23 @@ class AdvertiseAddress:
             f"{_OMIT_THE_PORT}"
         )
         self._warn(self._node.name, self._node.address, text)
+
+    def _warn_later(self, text: str) -> None:
+        """Warns about this node's address, unless that soon changes or turns out to work."""
+        node = self._node
+
+        def warn() -> None:
+            self._delayed_warning = None
+            if not node.closed:
+                self._warn(node.name, node.address, text)
+
+        if self._delayed_warning is None:
+            self._delayed_warning = node.loop.call_later(limits.ADDRESS_CORRECTION_SECONDS, warn)
+
+    def _cancel_delayed_warning(self) -> None:
+        if self._delayed_warning is not None:
+            self._delayed_warning.cancel()
+            self._delayed_warning = None
 
     def _warn(self, name: str, address: Address, text: str) -> None:
         """Logs a warning once per member and address, and records it for `gossip doctor`."""

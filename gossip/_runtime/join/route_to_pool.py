@@ -28,7 +28,6 @@ _ANSWER_SECONDS = 0.5  # how long another machine has to answer a test ping
 # How long to wait for the ack that shows that the pool can reach the guessed address. It is short
 # because in an overlay network that ack seldom comes, so most starts wait for the whole time.
 _ROUTE_BACK_SECONDS = 0.25
-_MOVE_SECONDS = 3.0  # how long to wait for other members to correct their addresses
 _POLL_SECONDS = 0.05
 _CHECKS = 3
 
@@ -88,7 +87,7 @@ class RouteToPool:
             while not self._driver.closed and any(map(self._has_not_moved, self._unmoved)):
                 await asyncio.sleep(_POLL_SECONDS)
 
-        await wait_at_most(_MOVE_SECONDS, poll(), stall_tolerant=True)
+        await wait_at_most(limits.ADDRESS_CORRECTION_SECONDS, poll(), stall_tolerant=True)
 
     def _has_not_moved(self, name: str) -> bool:
         member = self._driver.layer.member(name)

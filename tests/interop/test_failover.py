@@ -7,6 +7,7 @@ lasts until the healthy machines have confirmed a call for each key, also for th
 import asyncio
 import contextlib
 import os
+from collections import Counter
 
 import pytest
 
@@ -87,5 +88,5 @@ async def test_the_keys_of_a_sick_machine_are_served_and_no_call_is_lost(release
             await all_keys_are_served(clients, sick)
         await clients.check(healthy)
         assert "answers late, or that its store fails" in healthy.log()
-        assert len({*slots(site)}) == len(slots(site)), "a slot ran twice"
+        assert [slot for slot, runs in Counter(slots(site)).items() if runs > 1] == []
         assert "discards" not in third.log()

@@ -236,12 +236,24 @@ async def test_a_node_that_guessed_wrong_blames_only_the_members_that_keep_their
         assert a._driver is not None
         await a.join(str(moved.address), str(stays.address))
         advertised = a._driver.advertise_address
-        advertised._tried.add("127.0.0.7")
+        monkeypatch.setattr(addresses, "source_towards", lambda _: "192.0.2.7")
+        advertised._tried.add("192.0.2.7")
         before = dataclasses.replace(a.member("moved"), address=gossip.Address("127.0.0.8", 1))
         advertised.report_wrong_address(before, "127.0.0.1")
         advertised.report_wrong_address(a.member("stays"), "127.0.0.9")
         assert warnings.all == []
         await warnings.first("stays does not answer")
+        assert len(warnings.all) == len(a.problems()) == 1
+
+
+async def test_a_node_that_guessed_wrong_blames_a_member_in_its_new_network_at_once(
+    warnings: Warnings,
+) -> None:
+    async with node("a") as a, node("b") as b:
+        assert a._driver is not None
+        await a.join(str(b.address))
+        a._driver.advertise_address._tried.add("192.0.2.7")
+        a._driver.advertise_address.report_wrong_address(a.member("b"), "127.0.0.9")
         assert len(warnings.all) == len(a.problems()) == 1
 
 

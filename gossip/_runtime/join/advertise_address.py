@@ -176,8 +176,8 @@ class AdvertiseAddress:
     def unless_corrected(self, member: Member, report: Callable[[], None]) -> None:
         """Calls `report`, which blames a member's address, unless the member corrects it soon.
 
-        Waits only if this node has corrected its own address. Other members may have made the same
-        mistake, and will correct it when they test their address against this node.
+        Waits only if the address is in a network that this node had wrongly chosen too. The member
+        corrects that mistake when it tests its address against this node.
         """
         node = self._node
 
@@ -186,7 +186,7 @@ class AdvertiseAddress:
             if row is not None and Address.from_bytes(row[ROW_IP], row[ROW_PORT]) == member.address:
                 report()
 
-        if len(self._tried) > 1:
+        if addresses.source_towards(member.address) in self._tried - {node.address.host}:
             node.loop.call_later(limits.ADDRESS_CORRECTION_SECONDS, report_if_unchanged)
         else:
             report()

@@ -68,7 +68,7 @@ cdef packet_connection_t* dial_outbound(table_t* t, const addr_t* peer, int* err
     if c == NULL:
         return NULL
     c.peer = peer[0]
-    if connect(c.fd, &name, size) != 0 and errno != EINPROGRESS and errno != EINTR:
+    if connect(c.fd, <void*>&name, size) != 0 and errno != EINPROGRESS and errno != EINTR:
         c.error = errno
     # Keep a refused connection for now: `check_outbound` detects the refusal later, when it is safe
     # to report it to the core.

@@ -87,6 +87,20 @@ def test_each_sample_has_its_worker_and_none_has_a_key(exported):
     assert len(by_worker(exported, "gossip_app_presence_entries", name='a "name"\\ with é')) == 2
 
 
+@gossip.sim.test(seeds=1)
+async def test_a_task_that_keeps_raising_counts_as_a_problem(world):
+    def declare_failing(app, worker):
+        @app.task
+        async def poll():
+            raise OSError
+
+    [worker] = await Pool(world, declare_failing).add()
+    await world.until(worker.node.problems)
+    text = await scrape(worker)
+    assert by_worker(text, "gossip_worker_problems", code="task-error") == {"w0": 1}
+    assert by_worker(text, "gossip_worker_problems", code="function-error") == {"w0": 0}
+
+
 @needs_promtool
 def test_promtool_accepts_the_metrics(exported):
     command = ["promtool", "check", "metrics"]

@@ -11,6 +11,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+import re
 import signal
 import sys
 from collections.abc import Iterator
@@ -20,6 +21,16 @@ import pytest
 from hypothesis import settings
 
 ROOT = Path(__file__).resolve().parents[1]
+
+# What nodes, agents, commands and integrations read, and the switches of the tests themselves.
+VARIABLES = re.compile(
+    r"(_?GOSSIP|SERF|CONSUL|FLASK|WATCHDOG)_\w+|DJANGO_SETTINGS_MODULE|(WERKZEUG_)?RUN_MAIN"
+    r"|NOTIFY_SOCKET|NO_COLOR"
+)
+SWITCHES = re.compile(
+    r"GOSSIP_((TEST|REQUIRE)_\w+|(FIRST_|SITE_)?SEED|(QUIET|SOAK)_SECONDS"
+    r"|ALL_SERVERS|FLOOD|MEMBERS|RELEASES)"
+)
 
 # A gate must give the same answer for the same commit: in CI the examples do not change from run to
 # run. Everywhere else they do, and a failure prints how to repeat it.
@@ -58,6 +69,13 @@ def import_the_package_unchanged() -> None:
         getattr(finder, "_must_rewrite", set()).discard("gossip")
 
 
+def ignore_the_developers_variables() -> None:
+    """Otherwise the tests would join a developer's own pool, and write into its store."""
+    for name in list(os.environ):
+        if VARIABLES.fullmatch(name) and not SWITCHES.fullmatch(name):
+            del os.environ[name]
+
+
 def tested_package() -> Path:
     """Where the package under test lies; raises UsageError when there is none."""
     try:
@@ -90,9 +108,7 @@ import_the_package_unchanged()
 PACKAGE = tested_package()
 os.environ["PYTHONSAFEPATH"] = "1"
 os.environ["PYTHONPATH"] = str(PACKAGE.parent)
-# Those of a developer's own pool.
-for setting in "NAME", "BIND", "ADVERTISE", "SEEDS", "LABEL", "KEY", "KEY_FILE":
-    os.environ.pop(f"GOSSIP_{setting}", None)
+ignore_the_developers_variables()
 
 
 @pytest.fixture(autouse=True)

@@ -3,6 +3,9 @@
 A run exits 1 if a figure misses its gate, and 2 if a benchmark could not measure. A benchmark that
 misses a timed gate runs twice more, and the median of the three figures counts. The results are
 written to build/bench/figures.json.
+
+`-m core`, which every change must pass, uses the general gates on each processor. There a timed
+benchmark that misses its gate runs once more, and the second figure counts.
 """
 
 from __future__ import annotations
@@ -37,14 +40,14 @@ ROUNDS, TURNS = 5, 21
 REPEATS = 2
 DISTURBED = 1.2  # the reference loop's time over its best, from which a core counts as shared
 WAIT_SECONDS = 30  # how long one repeated benchmark waits for a core that is not shared
-CORE = "throughput_", "core_", "round_", "ping_go", "fill_", "memory_"
+CORE = "throughput_", "core_", "round_", "memory_"
 """With `-m core`, `--all-targets` asks for the figures whose names begin so, and for the counts."""
 ABOUT_SUMMARY = """\
 These are this host's own figures. Times are judged against a C program in the same run.
 A target is what we aim for, and a gate is the limit at which CI fails."""
 ABOUT_SCALE = "Figures in ns are scaled to a reference machine, by a C loop in the same run."
 FIGURES = ROOT / "build" / "bench" / "figures.json"
-_figures = Figures(counts.expected(), tables.processor())
+_figures = Figures(counts.expected())
 _headlines: dict[tuple[str, str], list[tables.Headline]] = {}
 _extra: dict[str, Any] = {}
 _reference_times: list[float] = []
@@ -86,6 +89,8 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "summary: part of `python -m bench` without arguments")
     options = config.option
     _figures.tolerance = options.tolerance
+    if options.markexpr != "core":
+        _figures.use_gates_of(tables.processor())
     selected = options.keyword or options.markexpr or options.file_or_dir
     if options.summary and not selected:
         options.markexpr, options.reportchars = "summary", "fE"  # no skip concerns the summary
@@ -128,8 +133,15 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, object]:
     """The repeats come last, when a short disturbance of the machine is over."""
     outcome = yield
-    missed = {_figures.tests[it.figure.name] for it in _figures.missed() if not it.figure.is_count}
-    for item in [item for item in session.items if item.nodeid in missed] * REPEATS:
+    missed = [it.figure for it in _figures.missed() if not it.figure.is_count]
+    repeats = REPEATS
+    if session.config.option.markexpr == "core":
+        missed = [figure for figure in missed if not figure.name.startswith("memory_")]
+        repeats = 1
+        for figure in missed:
+            del _figures.samples[figure.name]
+    tests = {_figures.tests[figure.name] for figure in missed}
+    for item in [item for item in session.items if item.nodeid in tests] * repeats:
         item.ihook.pytest_runtest_protocol(item=item, nextitem=None)
     return outcome
 

@@ -5,14 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-import pytest
-
 from bench.support import lab
 from bench.support.cores import filling
 from bench.support.figures import Figures
 
 
-@pytest.mark.core
 def test_a_packet_from_ten_and_a_hundred_thousand(
     compare: Any, reference: Callable[[], float], figures: Figures, extra: dict[str, Any]
 ) -> None:

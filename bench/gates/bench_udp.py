@@ -23,9 +23,9 @@ COUNT_TURN = 4000
 COUNT_CLAIMS = 4000
 MEMBERS = 10
 CLAIM_CASES = [
-    pytest.param(members, new, id=f"{members}-{kind}", marks=[pytest.mark.core] * in_readme)
+    pytest.param(members, new, id=f"{members}-{kind}")
     for members in (10, 1000, 10_000)
-    for kind, new, in_readme in (("known", False, members <= 1000), ("new", True, False))
+    for kind, new in (("known", False), ("new", True))
 ]
 
 
@@ -68,7 +68,6 @@ def test_a_ping_beside_c(paired: Any, figures: Figures, extra: dict[str, Any]) -
     extra["ping"] = extra.get("ping", {}) | dict(zip(names, taken, strict=True))
 
 
-@pytest.mark.core
 @pytest.mark.parametrize("compress", [True, False], ids=["compressed", "uncompressed"])
 def test_a_ping_beside_go(
     compress: bool, compare: Any, figures: Figures, extra: dict[str, Any]

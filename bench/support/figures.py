@@ -93,13 +93,16 @@ class Figures:
 
     def __init__(self, counts: Mapping[str, float], processor: str = "") -> None:
         self.declared = dict(DECLARED)
-        for name, gate in TARGETS["processors"].get(processor, {}).items():
-            self.declared[name] = replace(DECLARED[name], gate=Limit.parse(gate))
+        self.use_gates_of(processor)
         self.expect(counts)
         self.tolerance = 0.0  # the share by which a figure other than a count may miss its gate
         self.samples: dict[str, list[float]] = {}
         self.tests: dict[str, str] = {}
         self.test = ""  # the one that runs
+
+    def use_gates_of(self, processor: str) -> None:
+        for name, gate in TARGETS["processors"].get(processor, {}).items():
+            self.declared[name] = replace(DECLARED[name], gate=Limit.parse(gate))
 
     def expect(self, counts: Mapping[str, float]) -> None:
         for name, figure in DECLARED.items():

@@ -1,25 +1,28 @@
 #!/usr/bin/env bash
-# Runs the wheels of dist/ where they will run: `gossip demo`, the vectors of the real libraries, and
-# encrypted pools of two processors and of two C libraries.
+# Runs the wheels of dist/ where they will run: `gossip demo`, README's programs, the vectors of the
+# real libraries, and encrypted pools of two processors and of two C libraries.
 #
 # x86-64 with each CPython of PYTHONS, else with those on the path; aarch64 with Debian's Python under
 # qemu-user; musl with MUSL_PYTHON, a CPython 3.11 for x86-64 that was built for it, if there is one.
 # Of the free-threaded wheels, those for x86-64 with glibc are run.
 # On an aarch64 machine, only its own wheels for glibc are run.
-# On x86-64 it needs apt-get, and Debian's package qemu-user-static. Installs nothing on the machine.
+# On x86-64 it needs apt-get, and Debian's packages qemu-user-static and musl. Installs nothing on
+# the machine.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 machine=$(uname -m)
 here=$PWD/build/wheels
 tools=$here/tools/bin                   # of ci/wheels.sh
+packages=(pytest hypothesis fastapi uvicorn httpx)
 rm -rf "$here"/site-* "$here"/native-*
 
-# try NAME PYTHON: a command that has the wheel, pytest and hypothesis.
+# try NAME PYTHON: a command that has the wheel and the packages above.
 try() {
     echo "--- $1"
     "$2" -P -m gossip demo --nodes 3 > "$here/$1.txt" 2>&1 || { cat "$here/$1.txt"; return 1; }
     "$2" -P -m pytest -q -p no:cacheprovider tests/core/wire/test_{vectors_*,packets}.py
+    "$2" -P -m pytest -q -p no:cacheprovider tests/docs/test_pages.py -k of_the_readme
 }
 
 # beside PYTHON: an encrypted pool of this Python and the first one.
@@ -30,7 +33,7 @@ for wheel in $(compgen -G "dist/*-cp3*t-manylinux*_$machine.whl"); do
     name=native-3.${BASH_REMATCH[1]}
     free=$(ci/free_threaded.sh "${name#native-}")
     "$free" -m venv "$here/$name"
-    "$here/$name/bin/pip" install --quiet "$wheel[agent,uvloop]" pytest hypothesis
+    "$here/$name/bin/pip" install --quiet "$wheel[agent,uvloop]" "${packages[@]}"
     try "$name" "$here/$name/bin/python"
     "$here/$name/bin/pytest" -q -p no:cacheprovider tests/runtime/test_many_threads.py \
         tests/http/test_free_threaded.py
@@ -41,19 +44,28 @@ first=
 for python in ${PYTHONS:-$(compgen -c python3. | grep -x 'python3\.1[1-9]' | sort -u)}; do
     name=native-$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])') || continue
     "$python" -m venv "$here/$name"
-    "$here/$name/bin/pip" install --quiet dist/*-abi3-manylinux*_"$machine".whl pytest hypothesis
+    "$here/$name/bin/pip" install --quiet dist/*-abi3-manylinux*_"$machine".whl "${packages[@]}"
     try "$name" "$here/$name/bin/python"
     first=${first:-$here/$name/bin/python}
 done
 [ -n "$first" ] || { echo "no CPython 3.11 or later is on the path" >&2; exit 1; }
 [ "$machine" = x86_64 ] || exit 0
 
-ci/aarch64.sh
+# Without a Python for musl, its loader can still show that only Python's own symbols are missing.
+for wheel in dist/gossip_core-*-musllinux*_x86_64.whl; do
+    "$tools/python" -m zipfile --extract "$wheel" "$here/site-linked"
+done
+for extension in "$here"/site-linked/gossip/{,_native/}*.so; do
+    errors=$(musl-ldd "$extension" 2>&1 > /dev/null) || true
+    if grep --invert-match ': _\?Py\w*: symbol not found$' <<< "$errors"; then exit 1; fi
+done
+
+ci/aarch64.sh "${packages[@]}"
 others=(aarch64)
 if [ -n "${MUSL_PYTHON:-}" ]; then
     "$tools/pip" install --quiet --target "$here/site-musl" --only-binary=:all: --implementation cp \
         --python-version 3.11 --platform=musllinux_1_{2,1}_x86_64 dist/*-abi3-musllinux*_x86_64.whl \
-        pytest hypothesis
+        "${packages[@]}"
     printf '#!/bin/sh\nPYTHONPATH=%s exec %s "$@"\n' "$here/site-musl" "$MUSL_PYTHON" \
         > "$here/python-musl"
     others+=(musl)

@@ -4,7 +4,8 @@
 # some: ABIS=3.14t PLATFORMS=x86_64-gnu ci/wheels.sh. ci/free_threaded.sh finds those Pythons.
 #
 # gcc compiles for glibc, because its code is the fastest. zig links against the names that old
-# glibcs have, and compiles for musl. Needs Go, and two packages of Debian's for aarch64:
+# glibcs have, and compiles for musl. ci/constraints.txt has its version.
+# Needs Go, and two packages of Debian's for aarch64:
 arm='gcc-aarch64-linux-gnu libc6-dev-arm64-cross'
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -20,17 +21,17 @@ zig=$PWD/build/wheels/zig
     echo "wheels for aarch64 need its compiler: apt-get install $arm" >&2
     exit 1
 }
-[ -e "$tools/ready" ] || {
+[ "$tools/ready" -nt ci/constraints.txt ] || {
     "${PYTHON:-python3}" -m venv "$tools"
-    "$tools/bin/pip" install --quiet 'ziglang==0.17.*' 'auditwheel>=6.8' abi3audit patchelf build \
-        wheel 'setuptools>=77' 'cython>=3.1'
+    "$tools/bin/pip" install --quiet --constraint ci/constraints.txt ziglang 'auditwheel>=6.8' \
+        abi3audit patchelf build wheel setuptools cython
     touch "$tools/ready"
 }
 for abi in ${abis/abi3/}; do
-    [ -e "$tools-$abi/ready" ] && continue
+    [ "$tools-$abi/ready" -nt ci/constraints.txt ] && continue
     free=$(ci/free_threaded.sh "$abi")
     "$free" -m venv "$tools-$abi"
-    "$tools-$abi/bin/pip" install --quiet build 'setuptools>=77' 'cython>=3.1'
+    "$tools-$abi/bin/pip" install --quiet --constraint ci/constraints.txt build setuptools cython
     touch "$tools-$abi/ready"
 done
 PATH=$tools/bin:$PATH
@@ -46,7 +47,7 @@ wheel() {
     # Extensions would get the name of this machine's platform, and conda-forge's flags for gcc.
     [ "$1" = abi3 ] || python=(env "SETUPTOOLS_EXT_SUFFIX=.cpython-${1/./}-$2-linux-$3.so"
         "CFLAGS=-DNDEBUG -fno-strict-overflow ${CFLAGS:-}" "$tools-$1/bin/python")
-    rm -rf build                       # both C libraries of a processor would share it
+    rm -rf build/{lib,temp,bdist}*     # both C libraries of a processor would share them
     CC=$compiler LDSHARED="$zig -shared -s" ZIG_TARGET=$target _PYTHON_HOST_PLATFORM=linux-$2 \
         "${python[@]}" -m build --wheel --no-isolation --outdir "$folder" . > "$folder.txt" 2>&1 \
         || { cat "$folder.txt"; return 1; }

@@ -1,10 +1,12 @@
-# The stages that every change must pass.
+# The stages that every change must pass, and each night the slow ones.
 name: ci
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 1 * * *"
 
 permissions:
   contents: read
@@ -18,3 +20,4 @@ jobs:
     uses: ./.github/workflows/stages.yml
     with:
       runner: ${{ matrix.runner }}
+      stages: ${{ github.event_name == 'schedule' && 'slow' || '' }}

@@ -1,4 +1,4 @@
-# The stages of `ci/run release`, which take too long for each pull request, and the wheels.
+# The stages of `ci/run release`, which take too long for each pull request.
 name: release
 
 on:
@@ -15,6 +15,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
+          - {runner: ubuntu-24.04, stages: slow}
           - {runner: ubuntu-24.04, stages: build editable portable sanitize races threads newest oldest}
           - {runner: ubuntu-24.04, stages: sim_wide compare}
           - {runner: ubuntu-24.04, stages: interop postgres kubernetes}
@@ -34,8 +35,7 @@ jobs:
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get -qq update
-          apt-get -qq install --yes python3-dev python3-venv gcc-aarch64-linux-gnu \
-              libc6-dev-arm64-cross qemu-user-static
+          apt-get -qq install --yes python3-dev python3-venv
       - run: ci/run wheels
         env:
           ABIS: abi3    # the free-threaded wheels need micromamba
@@ -54,4 +54,4 @@ jobs:
         with:
           name: wheels
           path: dist
-      - run: bash ci/try_wheels.sh
+      - run: ci/try_wheels.sh

@@ -77,7 +77,6 @@ def running(text: str, folder: Path, name: str, *arguments: str) -> Iterator[Run
         program.close()
 
 
-@pytest.mark.slow
 def test_the_first_program_of_the_readme_prints_what_is_shown(tmp_path: Path) -> None:
     program = block("README.md", "sys.argv")
     _, alone, two, three, failed = block("README.md", "pool.py web-1").splitlines()
@@ -115,7 +114,6 @@ def test_the_workers_of_the_readme_count_together(tmp_path: Path) -> None:
     assert counts == shown
 
 
-@pytest.mark.slow
 def test_the_caller_of_the_readme_reaches_the_service_by_its_name(tmp_path: Path) -> None:
     (tmp_path / "views.py").write_text(block("README.md", "FastAPI("))
     (service,) = re.findall(r"GOSSIP_SERVICE=(\w+)", (ROOT / "README.md").read_text())

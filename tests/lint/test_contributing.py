@@ -28,19 +28,21 @@ def test_every_stage_of_the_gate_is_explained() -> None:
 
 
 def test_each_stage_is_in_the_table_of_the_command_that_runs_it() -> None:
-    default, release, _, full = (
+    default, slow, release, _, full = (
         re.findall(r"^\| (\w+) \|", table.split("\n\n")[0], re.M)
         for table in CI_PAGE.split("| stage | what |")[1:]
     )
     between = [*LISTS["setup"], *LISTS["checks"], *LISTS["simulations"], *LISTS["real_time"]]
     assert default == ["install", *between, "gates"]
+    assert slow == ["sim", *LISTS["slow"]]
     assert (release, set(full)) == (LISTS["release"], set(LISTS["full"]))
 
 
 def test_the_jobs_of_the_release_workflow_run_each_stage_of_release_once() -> None:
     workflow = (ROOT / ".github/workflows/release.yml").read_text()
     jobs = re.findall(r"runner: ubuntu-[\d.]+, stages: ([\w ]+)", workflow)
-    assert sorted(" ".join(jobs).split()) == sorted(LISTS["release"])
+    jobs += re.findall(r"run: ci/run (\w+)", workflow)
+    assert sorted(" ".join(jobs).split()) == sorted(["slow", *LISTS["release"]])
 
 
 def test_the_core_among_puppets_does_what_the_page_says(
@@ -49,3 +51,10 @@ def test_the_core_among_puppets_does_what_the_page_says(
     (program,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.M | re.S)
     exec(program, {})
     assert "'suspected'" in capsys.readouterr().out
+
+
+def test_each_script_with_a_shebang_can_be_run() -> None:
+    files = [*ROOT.glob("ci/*"), *ROOT.glob("bench/peers/*"), *ROOT.glob("tests/interop/peers/*")]
+    scripts = [path for path in files if path.is_file() and path.read_bytes().startswith(b"#!")]
+    assert len(scripts) > 10
+    assert [path.name for path in scripts if not path.stat().st_mode & 0o100] == []

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from gossip._runtime.drivers.asyncio_driver import Driver
 
 OPEN_THE_PORT = "let TCP pass to that port, in all firewalls and port mappings"
+NO_ANSWER = "it does not complete the handshake, and may be overloaded; see its log"
 
 
 @dataclass(slots=True)
@@ -31,17 +32,19 @@ class UnreachableMembers:
 
     Attributes:
         local_error_at: when a connection last failed because of this node itself.
+        peer_count: how many connections this node needs. Its peers need about as many.
     """
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
         self.failures: dict[str, _Failures] = {}
         self.local_error_at = -math.inf
+        self.peer_count = 0
 
     def dial_failed(self, name: str, address: Address, reason: str) -> None:
         port = f"TCP port {address.port} of {address.host}"
         text = f"it does not accept connections at {port}, although it is alive: {reason}"
-        self._record(name, text, inbound=False)
+        self._record(name, text, inbound=False, may_be_busy=reason == NO_ANSWER)
 
     def dial_succeeded(self, name: str) -> None:
         if name in self.failures and not self.failures[name].inbound:
@@ -52,14 +55,15 @@ class UnreachableMembers:
         if clock.monotonic() - self.local_error_at < limits.UNREACHED_SECONDS:
             return
         port = f"TCP port {self._driver.address.port} of this node"
-        text = f"it is alive, but has not connected to {port}: see its log, and {OPEN_THE_PORT}"
-        self._record(name, text, inbound=True)
+        text = f"it is alive, but has not connected to {port}: it may be overloaded. "
+        text += f"If its log says that its dials fail, {OPEN_THE_PORT}"
+        self._record(name, text, inbound=True, may_be_busy=True)
 
     def forget(self, name: str) -> None:
         self.failures.pop(name, None)
         self._driver.problems.resolve("tcp", name)
 
-    def _record(self, name: str, text: str, *, inbound: bool) -> None:
+    def _record(self, name: str, text: str, *, inbound: bool, may_be_busy: bool) -> None:
         driver, now = self._driver, clock.monotonic()
         member = driver.layer.member(name)
         if member is None or member.status != Status.ALIVE or member.silent:
@@ -69,7 +73,8 @@ class UnreachableMembers:
         if now - failures.last > limits.UNREACHED_SECONDS:
             failures.first = now
         failures.last, failures.inbound = now, failures.inbound or inbound
-        if now - failures.first < limits.DIAL_PROBLEM_SECONDS:
+        busy_seconds = self.peer_count * limits.BUSY_SECONDS_PER_PEER if may_be_busy else 0.0
+        if now - failures.first < max(limits.DIAL_PROBLEM_SECONDS, busy_seconds):
             return
         text = printable(f"no connection with {name}: {text}")
         driver.problems.note("tcp", name, text)

@@ -1,6 +1,7 @@
 """The app adds and removes no entries while a plain function without a key iterates over them."""
 
 import asyncio
+from contextlib import asynccontextmanager
 
 import pytest
 
@@ -130,3 +131,60 @@ async def test_a_report_that_waits_for_a_move_still_ends_within_its_timeout(worl
         if number == 3:
             stop = asyncio.create_task(pool.stop(stops))
     await asyncio.gather(stop, *reports)
+
+
+@asynccontextmanager
+async def steady_reports(pool, seconds, every=0.5):
+    """Each worker runs reports that overlap. Yields a list, which gets their results at the end."""
+
+    async def repeat():
+        while True:
+            reports.extend(worker.report(seconds) for worker in pool.workers.values())
+            await asyncio.sleep(every)
+
+    reports, results = [], []
+    repeating = asyncio.create_task(repeat())
+    await asyncio.sleep(seconds)
+    yield results
+    repeating.cancel()
+    results += await asyncio.gather(*reports, return_exceptions=True)
+
+
+@with_and_without_store
+@once
+async def test_a_stop_hands_over_its_entries_beside_steady_reports(world, store):
+    pool, stays, stops = await start(world, site(store), 2)
+    async with steady_reports(pool, 2):
+        await pool.stop(stops)
+        assert await count(stays) == [2] * len(KEYS)
+
+
+@pytest.mark.parametrize("seconds", [2, pytest.param(5, marks=pytest.mark.slow)])
+@once
+async def test_entries_reach_a_new_worker_beside_steady_reports(world, seconds):
+    pool, _ = await start(world, site(None))
+    async with steady_reports(pool, seconds):
+        [new] = await pool.add()
+        await world.until(lambda: new.views, within=4 * limits.READER_MOVE_SECONDS)
+
+
+@once
+async def test_a_join_changes_no_dict_under_steady_short_reports(world):
+    pool, _ = await start(world, site(None))
+    async with steady_reports(pool, 1.2) as results:
+        [new] = await pool.add()
+        await world.until(lambda: new.views, within=limits.READER_MOVE_SECONDS)
+    assert {*results} == {True}
+
+
+@once
+async def test_a_long_handover_changes_no_dict_under_short_reports(world, monkeypatch):
+    monkeypatch.setattr(limits, "BATCH_ENTRIES", 1)
+    monkeypatch.setattr(limits, "BATCHES_MAX", 1)
+    pool, stays, stops = await start(world, site(None), 2)
+    await count(stays, [f"more{number}" for number in range(120)])
+    world.network(delay=(0.04, 0.04))
+    async with steady_reports(pool, 0.3, every=1) as results:
+        await pool.stop(stops)
+    assert False not in results
+    assert len(stays.views) == 160

@@ -4,6 +4,9 @@ A *reader* is a call that has no key, and runs a plain function that uses the di
 program can protect the dict from its other threads with a lock, but the event loop cannot take that
 lock. So the app delays its changes until the readers have ended, and new readers wait for those
 changes. Both waits have a timeout, because a reader may hang, or may itself wait for an entry.
+
+A batch of entries moves only while its sender and its receiver may both change their dicts. So
+after a long wait, changes get priority over readers for longer than the other member can wait.
 """
 
 from __future__ import annotations
@@ -36,6 +39,8 @@ class Readers:
         self._brief = min(limits.READER_SECONDS, drain_seconds / 5, timeout / 5)
         self._began: dict[object, float] = {}
         self._closed_until = -inf  # new readers wait until this time
+        self._blocked_since: float | None = None  # when `may_change` began to return False
+        self._priority_until = -inf
         # For each `patience` of `_may_change_within`: when the pending change was first attempted,
         # and when it was last attempted.
         self._waits: dict[float, tuple[float, float]] = {}
@@ -58,44 +63,74 @@ class Readers:
             del self._began[reader]
 
     def may_change(self) -> bool:
-        """Whether a change that a call waits for may be made now: true unless a reader has begun
-        within the last `_brief` seconds. While the change has to wait, new readers are held
-        back."""
+        """Whether a change that a call waits for may be made now. The change waits for the readers
+        that began within the last `_brief` seconds, and for at most that long. Meanwhile new
+        readers are held back."""
         now = self._now()
-        is_free = not self._began or now >= max(self._began.values()) + self._brief
+        is_closed = now < self._closed_until
+        if not is_closed:  # the earlier changes are done
+            self._blocked_since = None
+            self._priority_until = -inf
+        is_free = now < self._priority_until or self._has_waited_enough(now)
         # If this change must wait, hold new readers back, so that its retry can succeed. If they
         # are held back already, extend that, because more changes may follow.
-        if not is_free or now < self._closed_until:
+        if not is_free or is_closed:
             self._closed_until = now + 3 * limits.REFUSED_SECONDS
         return is_free
 
+    def _has_waited_enough(self, now: float) -> bool:
+        if self._blocked_since is None:
+            self._blocked_since = now
+        waited = now - self._blocked_since
+        newest_reader = max(self._began.values(), default=-inf)
+        if now < newest_reader + self._brief and waited < self._brief:
+            return False
+        self._blocked_since = None
+        # After a shorter wait, new readers are still held back for more than `_brief` seconds.
+        if waited > 0.4 * self._brief:
+            self._priority_until = now + 1.5 * self._brief
+        return True
+
     def may_move(self) -> bool:
-        if self._began and self._is_urgent():
+        return self._may_move(hold_back_after=self._brief)
+
+    def may_receive(self) -> bool:
+        """Holds new readers back at once, because the sender may be holding back its own."""
+        return self._may_move(hold_back_after=0)
+
+    def _may_move(self, hold_back_after: float) -> bool:
+        # A gap between readers that are held back does not end the wait of a move: the other member
+        # may still refuse the entries.
+        if not self._began and self._now() >= self._closed_until:
+            self._waits.pop(limits.READER_MOVE_SECONDS, None)
+            return True
+        if self._is_urgent():
             return self.may_change()
-        return self._may_change_within(limits.READER_MOVE_SECONDS)
+        return self._may_change_within(limits.READER_MOVE_SECONDS, hold_back_after)
 
     def may_expire(self) -> bool:
-        return self._may_change_within(limits.READER_EXPIRY_SECONDS)
+        if not self._began:
+            self._waits.pop(limits.READER_EXPIRY_SECONDS, None)
+            return self.may_change()
+        return self._may_change_within(limits.READER_EXPIRY_SECONDS, self._brief)
 
-    def _may_change_within(self, patience: float) -> bool:
+    def _may_change_within(self, patience: float, hold_back_after: float) -> bool:
         """Whether a change that is not urgent may be made now.
 
         Returns True if no reader runs. Otherwise the change waits for up to `patience` seconds, and
         after that `may_change` decides. During that wait, new readers are held back only if the
-        change has already waited `_brief` seconds, and every running reader began less than
-        `_brief` seconds ago, and so is likely to end soon.
+        change has already waited `hold_back_after` seconds, and every running reader began less
+        than `_brief` seconds ago, and so is likely to end soon.
         """
-        if not self._began:
-            self._waits.pop(patience, None)
-            return self.may_change()
         now = self._now()
         since, asked_at = self._waits.get(patience, (now, now))
-        if now > asked_at + 1:  # the earlier change has stopped asking, so this is a new one
+        # A sender pauses for up to `_brief` seconds. After a longer pause, this is a new change.
+        if now > asked_at + self._brief + 1:
             since = now
         self._waits[patience], waited = (since, now), now - since
-        if waited >= patience:
+        if waited >= patience or not self._began:
             return self.may_change()
-        if waited >= self._brief and now < min(self._began.values()) + self._brief:
+        if waited >= hold_back_after and now < min(self._began.values()) + self._brief:
             self.may_change()
         return False
 

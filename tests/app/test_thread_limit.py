@@ -187,3 +187,26 @@ async def test_loads_that_wait_for_each_other_through_another_member_do_not_dead
     workers[0].most = 0  # the bound is back afterwards
     await get_all(workers[0], range(200, 220))
     assert workers[0].most == THREADS
+
+
+def a_quarter_is_slow(_, key):
+    time.sleep(0.001 if key % 4 else 5)
+    return key
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_cold_cache_gets_threads_if_only_some_loads_are_slow(world):
+    [worker] = await Pool(world, with_cache(a_quarter_is_slow, timeout=10)).add()
+    assert await get_all(worker, range(40)) == [*range(40)]
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_warm_cache_gets_no_threads_for_a_stall_of_some_keys(world):
+    [worker] = await Pool(world, with_cache(a_quarter_is_slow, timeout=14)).add()
+    for key in -1, -2, -3:
+        await get_all(worker, [key])
+        await asyncio.sleep(6)
+    gets = asyncio.ensure_future(get_all(worker, range(24)))
+    await asyncio.sleep(4.95)
+    assert worker.most == THREADS
+    await gets

@@ -8,6 +8,8 @@ connections. So the bound grows only on one of these signs:
 
 * Loads still complete, but slowly, and the running loads are slow too.
 * The cache is cold: no load has ended lately, so nothing says how long a load takes.
+* The cache was cold a moment ago, and loads that began after the running ones have ended. So the
+  database works, and the running loads are of a slower kind.
 * A load has run for half of its timeout. It may hang for good, so it no longer counts against the
   bound.
 
@@ -25,6 +27,7 @@ from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
+from itertools import count
 from math import ceil
 
 from gossip._app import limits
@@ -36,6 +39,7 @@ class Turn:
     """The turn of one load. `waits` is true while its thread waits in a call of gossip."""
 
     waits = False
+    number = 0  # in the order in which the loads have begun
 
 
 turns: ContextVar[tuple[Turn, ...]] = inherited(ContextVar("turns of loads", default=()))
@@ -62,6 +66,9 @@ class ThreadLimit:
         self._added = 0
         self._durations: deque[float] = deque(maxlen=128)  # of the latest loads; empty if cold
         self._progress_at = 0.0
+        self._cold_at = 0.0  # when a load last began in a cold cache
+        self._numbers = count(1)
+        self._latest_ended = 0  # the highest number of a turn that has ended
         self._timer: asyncio.TimerHandle | None = None
 
     @asynccontextmanager
@@ -71,15 +78,19 @@ class ThreadLimit:
         turn, outer = Turn(), turns.get()
         if not self._running and self._loop.time() > self._progress_at + self._timeout:
             self._durations.clear()
+        if not self._durations:
+            self._cold_at = self._loop.time()
         if counts := self._running.keys().isdisjoint(outer):
             await (self._wait(turn) if self._free.locked() else self._free.acquire())
         self._running[turn] = self._loop.time()
+        turn.number = next(self._numbers)
         turns.set((*outer, turn))
         try:
             yield
         finally:
             self._progress_at = self._loop.time()
             self._durations.append(self._progress_at - self._running.pop(turn))
+            self._latest_ended = max(self._latest_ended, turn.number)
             if counts and self._added and not self._waiting:
                 self._added -= 1
             elif counts:
@@ -122,13 +133,14 @@ class ThreadLimit:
         """With how many threads each waiting load would end in time."""
         began = [*self._running.values()] or [now]
         age = now - began[len(began) // 2]  # the median, so that a few that hang do not count
+        is_late = age >= self._timeout * limits.COLD_LOAD_FRACTION
+        needed_if_cold = bound + len(self._waiting) if is_late else 0
         if not self._durations:
-            is_late = age >= self._timeout * limits.COLD_LOAD_FRACTION
-            return bound + len(self._waiting) if is_late else 0
+            return needed_if_cold
         durations = sorted(self._durations, reverse=True)
         slow = durations[len(durations) // 32]  # the longest, apart from outliers
-        if now - self._progress_at > 2 * slow:
-            return 0  # the loads have stalled
+        if now - self._progress_at > 2 * slow:  # the loads have stalled, or are of a slower kind
+            return needed_if_cold if self._runs_first_slow_loads(now) else 0
         # A past stall of the database also leaves long durations. So trust them only as far as the
         # running loads are slow, too.
         slow = min(slow, 2 * age)
@@ -139,3 +151,8 @@ class ThreadLimit:
             rounds = ((deadline - now) * limits.WAIT_FRACTION - slow) // usual
             needed = max(needed, ceil(position / rounds) if rounds > 0 else bound + position)
         return needed
+
+    def _runs_first_slow_loads(self, now: float) -> bool:
+        """Whether the cache was cold lately, and a later load has overtaken most running loads."""
+        overtaken = sum(turn.number < self._latest_ended for turn in self._running)
+        return now < self._cold_at + self._timeout and overtaken > len(self._running) / 2

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager, closing
 
 import dns.message
 import dns.name
+import dns.rcode
 import dns.resolver
 import pytest
 from dns.resolver import Resolver
@@ -24,13 +25,15 @@ SEED = "dnssrv+web.test"
 
 class NameServer(asyncio.DatagramProtocol):
     def __init__(self, records):
-        self._records = {"web.test": records}
+        self._records = {"web.test": records, "web.wildcard": [("A", "127.0.0.1")]}
 
     def connection_made(self, transport):
         self.transport = transport
 
     def datagram_received(self, query, client):
         response = respond(dns.message.from_wire(query), self._records)
+        if str(response.question[0].name).endswith(".broken."):
+            response.set_rcode(dns.rcode.SERVFAIL)
         self.transport.sendto(response.to_wire(), client)
 
 
@@ -44,13 +47,14 @@ def serving(monkeypatch):
         return ["127.0.0.1"]
 
     @asynccontextmanager
-    async def serve(*records):
+    async def serve(*records, search=()):
         loop, server = asyncio.get_running_loop(), NameServer(records)
         await loop.create_datagram_endpoint(lambda: server, ("127.0.0.1", 0))
         resolver = Resolver(configure=False)
         resolver.nameservers = ["127.0.0.1"]
         resolver.port = server.transport.get_extra_info("sockname")[1]
         resolver.domain = dns.name.root
+        resolver.search = [dns.name.from_text(each) for each in search]
         with closing(server.transport), monkeypatch.context() as patch:
             patch.setattr(dns.resolver, "Resolver", lambda: resolver)
             yield
@@ -115,3 +119,19 @@ async def test_a_node_is_the_first_only_if_the_records_list_no_other(serving):
 
 def test_the_join_command_adds_no_default_port():
     assert with_port(SEED, 7946) == SEED
+
+
+@pytest.mark.parametrize("domain", ["unknown", "wildcard", "broken"])
+async def test_the_search_continues_after_a_domain_without_records(serving, domain):
+    async with (
+        node("a") as a,
+        node("b") as b,
+        serving(srv(a.address.port), search=[domain, "test"]),
+    ):
+        assert (await b.join("dnssrv+web")).reached
+
+
+async def test_a_server_failure_is_reported_if_no_domain_has_records(serving):
+    async with node("a") as a, serving(search=["broken", "test"]):
+        with pytest.raises(gossip.JoinError, match=r"cannot be read: .*SERVFAIL"):
+            await a.join("dnssrv+web")

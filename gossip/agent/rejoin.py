@@ -7,7 +7,6 @@ import logging
 from contextlib import suppress
 
 import gossip
-from gossip._io.seed_functions import as_list
 
 _log = logging.getLogger("gossip")
 
@@ -23,8 +22,8 @@ async def rejoin_when_alone(node: gossip.Memberlist) -> None:
         return
     while True:
         await asyncio.sleep(config.retry_join)
-        with suppress(gossip.GossipError):  # no seed responds yet, or the node is closing
+        with suppress(gossip.GossipError):  # the node is closing
             if node.joined and len(node.alive()) == 1:
-                report = await node.join(*as_list(config.seeds))
+                report = await node._rejoin()
                 if report.reached:
                     _log.info("%s: was alone, and joined again through its seeds", node.name)

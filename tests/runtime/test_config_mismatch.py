@@ -214,11 +214,25 @@ async def test_a_node_that_reaches_no_seed_says_so_again(
     assert "connection refused" in caplog.text
 
 
-async def test_a_sidecar_at_the_address_of_a_former_member_is_no_other_label():
-    async def close_unanswered(reader, writer):
-        await reader.read(1 << 16)
-        writer.close()
+async def close_unanswered(reader, writer):
+    await reader.read(1 << 16)
+    writer.close()
 
+
+async def test_a_seed_that_joins_later_is_no_longer_suspected_of_another_label():
+    """Its sidecar accepts connections before the seed listens."""
+    async with node("a") as a:
+        async with await asyncio.start_server(close_unanswered, "127.0.0.1", 0) as sidecar:
+            seed = str(gossip.Address(*sidecar.sockets[0].getsockname()))
+            with pytest.raises(gossip.JoinError, match="not listen yet"):
+                await a.join(seed)
+        assert "label" in {each.code for each in a.problems()}
+        async with node("b", a, bind=seed):
+            await a.wait_for(2)
+            assert "label" not in {each.code for each in a.problems()}
+
+
+async def test_a_sidecar_at_the_address_of_a_former_member_is_no_other_label():
     async with node("a") as a:
         async with node("b", a) as b:
             await a.wait_for(2)

@@ -31,14 +31,17 @@ class Problems:
         self._unstable = unstable
         self.on_failed_path: Callable[[str], object] = bool
         self.sources: tuple[Callable[[], Iterable[Problem]], ...] = ()
-        self._known: dict[tuple[str, str], Problem] = {}
+        self._known: dict[tuple[str, str], tuple[Problem, Callable[[], bool]]] = {}
 
-    def note(self, code: str, where: str, text: str) -> None:
-        """Records a problem. A repeat with the same `code` and `where` increments its count."""
+    def note(self, code: str, where: str, text: str, is_refuted: Callable[[], bool] = bool) -> None:
+        """Records a problem. A repeat with the same `code` and `where` increments its count.
+
+        is_refuted: returns whether the diagnosis has turned out wrong. Any thread may call it.
+        """
         times = 1 if (known := self._recent(code, where)) is None else known.times + 1
         problems = self._known.copy()  # other threads may be reading it
         problems.pop((code, where), None)
-        problems[code, where] = Problem(time.time(), code, where, text, times)
+        problems[code, where] = Problem(time.time(), code, where, text, times), is_refuted
         if len(problems) > limits.PROBLEMS_MAX:
             del problems[next(iter(problems))]
         self._known = problems
@@ -60,7 +63,7 @@ class Problems:
         return tuple(each for each in found if each is not None)
 
     def _recent(self, code: str, where: str) -> Problem | None:
-        known = self._known.get((code, where))
+        known, is_refuted = self._known.get((code, where), (None, bool))
         if known is None or time.time() - known.at > limits.PROBLEM_SECONDS:
             return None
-        return known
+        return None if is_refuted() else known

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from gossip._runtime.drivers.serf_layer import SerfLayer
-from gossip._runtime.join.joiner import Joiner, JoinerArguments
+from gossip._runtime.join.joiner import Joiner, JoinerArguments, Pool
 from gossip.config import SeedFunction
 from gossip.members import Address
 from gossip.reports import JoinReport
@@ -24,6 +24,7 @@ class SerfJoiner(Joiner):
         seeds: Sequence[str | SeedFunction],
         timeout: float | None,
         reached: Callable[[Address], object] = bool,
+        pool: Pool | None = None,
     ) -> JoinReport:
         """Like `Joiner.attempt`, but broadcasts Serf's join intent as soon as the first seed
         responds, without waiting for slower seeds."""
@@ -38,6 +39,6 @@ class SerfJoiner(Joiner):
 
         self._serf.begin_join(ignore_old=not self._replay)
         try:
-            return await super().attempt(seeds, timeout, first)
+            return await super().attempt(seeds, timeout, first, pool)
         finally:
             self._serf.end_join(ignore_old=not self._replay, contacted=0)

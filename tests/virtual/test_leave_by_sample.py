@@ -113,12 +113,8 @@ async def test_a_node_with_user_events_still_to_send_keeps_the_leave_of_serf(wor
 
 
 @gossip.sim.test(seeds=1)
-async def test_only_a_new_shared_record_keeps_the_leave_of_serf(world, low_limit):
-    *_, old, own, new = await calm_pool(world, program=lambda name: member(name, state=True))
-    old.node.state.shared["old"] = b"1"
-    await asyncio.sleep(limits.RECORD_REPAIR_SECONDS + 1)
-    assert await seconds_to_stop(world, old) < 0.5
-    own.node.state["own"] = b"1"
-    assert await seconds_to_stop(world, own) < 0.5
-    new.node.state.shared["new"] = b"1"
-    assert await seconds_to_stop(world, new) > 1
+async def test_a_new_shared_record_outlives_the_quick_leave_of_its_writer(world, low_limit):
+    *others, writer = await calm_pool(world, program=lambda name: member(name, state=True))
+    writer.node.state.shared["new"] = b"1"
+    assert await seconds_to_stop(world, writer) < 0.5
+    await world.until(lambda: all("new" in each.node.state.shared for each in others), within=5)

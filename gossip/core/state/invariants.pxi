@@ -5,7 +5,7 @@ cdef const char* records_check_invariants(const records_t* self) noexcept nogil:
     cdef uint64_t[STATE_BUCKETS] sums
     cdef uint64_t root = 0, index = 0, mark
     cdef size_t bytes = 0, unknown = 0, waiting = 0
-    cdef uint32_t count = 0, shown = 0, listed = 0, bucket
+    cdef uint32_t count = 0, shown = 0, listed = 0, unconfirmed = 0, bucket
     cdef const entry_t* entry
     cdef const record_t* record = self.oldest
     cdef const owner_t* owner = self.unknown
@@ -27,6 +27,7 @@ cdef const char* records_check_invariants(const records_t* self) noexcept nogil:
                 return b"a record has the wrong visibility"
             bytes += record_bytes(record)
             shown += record.index != 0
+            unconfirmed += record.unconfirmed
             count += 1
             entry = entry.next
     record = self.oldest
@@ -47,6 +48,8 @@ cdef const char* records_check_invariants(const records_t* self) noexcept nogil:
         return b"the checksums are wrong"
     if count != self.count or bytes != self.bytes or unknown != self.unknown_bytes:
         return b"the counts are wrong"
+    if unconfirmed != self.unconfirmed:
+        return b"the count of unconfirmed records is wrong"
     if listed != shown + self.gone_count or index > self.index:
         return b"the change log has other records than the map"
     return NULL

@@ -2,6 +2,7 @@
 checkout, on the same seeds. Exits with 1 if the checkout is worse.
 
     python -m tests.compare build/peers/released/COMMIT . --short
+    python -m tests.compare build/peers/released/COMMIT . --processes --jobs 4
     python -m tests.compare build/peers/released/COMMIT . --all-rows --only 'app: deploy'
 """
 
@@ -41,6 +42,7 @@ def parse_arguments():
     add("checkout", type=package_folder, help="another such folder")
     add("--only", action="append", metavar="TEXT", help="troubles whose name begins so; * is any")
     add("--short", action="store_true", help="the troubles of the short form, with one seed")
+    add("--processes", action="store_true", help="the troubles of real processes, once each")
     add("--seeds", type=positive, help="seeds for each trouble; rows in doubt get more (default 3)")
     add("--jobs", type=positive, default=1, help="processes at a time (default 1)")
     add("--all-rows", action="store_true", help="also print the rows that are not worse")
@@ -63,6 +65,8 @@ def print_table(title, rows):
 def print_command(options, trouble, seeds):
     command = "python", "-m", "tests.compare", str(options.release), str(options.checkout)
     arguments = "--all-rows", "--seeds", str(seeds), "--only", trouble
+    if options.processes:
+        arguments += ("--processes",)
     print(f"\nTo repeat one trouble:\n{shlex.join([*command, *arguments])}")
 
 
@@ -87,7 +91,7 @@ def report(options, rows, ordered):
 def run(options, release, checkout):
     troubles = [
         name
-        for name in checkout.troubles(short=options.short)
+        for name in checkout.troubles(short=options.short, processes=options.processes)
         if any(fnmatchcase(name, f"{text}*") for text in options.only or [""])
     ]
     if not troubles:
@@ -95,7 +99,7 @@ def run(options, release, checkout):
     if options.list:
         print(*troubles, sep="\n")
         return 0
-    seeds = options.seeds or (1 if options.short else 3)
+    seeds = options.seeds or (1 if options.short or options.processes else 3)
     ordered = verdict.ordered_differences()
     try:
         rows = verdict.compare(release, checkout, troubles, seeds, ordered)

@@ -35,8 +35,8 @@ class Build:
     def close(self):
         self._processes.shutdown(cancel_futures=True)
 
-    def troubles(self, *, short):
-        return self._processes.submit(_names, short).result()
+    def troubles(self, *, short, processes):
+        return self._processes.submit(_names, short, processes).result()
 
     def play(self, troubles, seeds):
         """Returns, for each trouble, the measures of each seed. No run is played twice."""
@@ -91,10 +91,11 @@ def _import_from(folder):
     assert Path(gossip.__file__).parents[1] == folder, gossip.__file__
 
 
-def _names(short):
+def _names(short, processes):
     from tests.compare.programs.index import TROUBLES
 
-    return [name for name, trouble in TROUBLES.items() if trouble.short or not short]
+    chosen = [each for each in TROUBLES.values() if each.has_processes == processes]
+    return [each.name for each in chosen if each.short or not short]
 
 
 def _play(trouble, seed):

@@ -11,8 +11,10 @@ class Trouble:
     Attributes:
         play: takes a seed, and returns the measures by name. For each measure, less is better.
         short: whether the short form includes this trouble.
+        has_processes: whether it starts real processes, and so runs in real time.
     """
 
     name: str
     play: Callable[[int], dict[str, float]]
     short: bool = False
+    has_processes: bool = False

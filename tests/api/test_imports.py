@@ -40,8 +40,8 @@ def test_the_import_alone_loads_the_core_and_nothing_else() -> None:
         "gossip",
         "gossip._core",
         "gossip._moved",
-        "gossip._util",
-        "gossip._util.exit_hooks",
+        "gossip._host",
+        "gossip._host.interpreter_exit",
     }
     assert not modules & {"click", "rich", "fastapi", "prometheus_client"}
 

@@ -3,6 +3,7 @@
 Each imports what it needs by itself, because gevent must patch first.
 """
 
+import atexit
 import json
 import os
 import sys
@@ -59,13 +60,14 @@ def serves():
     """Ends normally while a threaded Socket.IO server listens."""
     import socketio
 
-    from gossip._util import exit_hooks
+    from gossip._host import phases
     from gossip.contrib.socketio import GossipManager
 
     manager = GossipManager(**SETTINGS)
     socketio.Server(async_mode="threading", client_manager=manager)
     # Runs after the node has left, and gives the listener the time to log.
-    exit_hooks.register_exit_hook(lambda: manager.thread.join(0.5))
+    manager.wait_for_listener = lambda: manager.thread.join(0.5)
+    atexit.register(phases.stop_packet_threads.add, manager.wait_for_listener)
     manager.start()
     manager.initialize()
 

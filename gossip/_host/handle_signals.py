@@ -1,5 +1,5 @@
-"""Ends a node's `with` block on SIGINT and SIGTERM, so that the node leaves its pool gracefully.
-Also detects a second signal, which aborts the graceful shutdown.
+"""`handle_signals=True`: ends a node's `with` block on SIGINT and SIGTERM, so that the node leaves
+its pool, and the program continues after the block.
 
 It uses plain `signal.signal` handlers, which work with every event loop, and restores the previous
 ones. It does not depend on a node.
@@ -14,21 +14,14 @@ import signal
 import threading
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
-from contextvars import ContextVar
 from types import FrameType
 from typing import Any
 
-from gossip._native import signals
+from gossip._host.signals import SIGNALS, OwnHandler, own_handler
 from gossip.errors import StateError
 
-SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
-# The signal count when the current task last started a node or an app. A global variable would be
-# overwritten if another task started a node between the two signals of a shutdown.
-_counted_at_start = ContextVar("gossip_signals_at_start", default=0)
-
-
-class ShutdownSignals(ABC):
+class ShutdownSignals(OwnHandler, ABC):
     """Handles SIGINT and SIGTERM while a `with` block is entered, runs and exits.
 
     The first signal ends the block. During startup it calls `abort_start`, and ends the block as
@@ -46,7 +39,6 @@ class ShutdownSignals(ABC):
         self._abort_start = abort_start
         self._process = os.getpid()
         self._begun = self._leaving = False
-        self._signals = 0
         self._handler = self._handle  # a single bound method, so that `restore` can recognize it
         self._previous: dict[int, Any] = {
             number: signal.signal(number, self._handler) for number in SIGNALS
@@ -55,7 +47,7 @@ class ShutdownSignals(ABC):
     def begin(self) -> None:
         """Called when the block is entered."""
         self._begun = True
-        if self._signals:
+        if self.received:
             self._stop()
 
     def restore(self) -> None:
@@ -64,91 +56,24 @@ class ShutdownSignals(ABC):
             if signal.getsignal(number) == self._handler:
                 signal.signal(number, signal.SIG_DFL if handler is None else handler)
 
-    @property
-    def has_second_signal(self) -> bool:
-        return self._signals > 1
-
     def _handle(self, number: int, frame: FrameType | None) -> None:
         if self._process != os.getpid():  # in a forked child, defer to the previous handler
             self.restore()
             os.kill(os.getpid(), number)
             return
-        self._signals += 1
+        self.received += 1
         previous = self._previous[number]
-        if _owner(previous) is not None:
+        if own_handler(previous) is not None:
             previous(number, frame)  # the enclosing block's handler: that block ends too
         if not self._begun:
             self._abort_start()
-        elif not (self._leaving and self._signals == 1):
+        elif not (self._leaving and self.received == 1):
             self._stop()
 
     @abstractmethod
     def _stop(self) -> None:
         """Ends the block, or aborts its leave. Runs in the signal handler, so at any point of the
         main thread."""
-
-
-def _owner(handler: object) -> ShutdownSignals | None:
-    owner = getattr(handler, "__self__", None)
-    return owner if isinstance(owner, ShutdownSignals) else None
-
-
-def _signals_of_the_program() -> list[signal.Signals]:
-    """The shutdown signals that no node handles; a node with `handle_signals` counts its signals
-    itself. Empty outside the main thread, because only the main thread runs signal handlers."""
-    if threading.current_thread() is not threading.main_thread():
-        return []
-    return [number for number in SIGNALS if _owner(signal.getsignal(number)) is None]
-
-
-def _counted() -> int:
-    return sum(map(signals.count, _signals_of_the_program()))
-
-
-def _begin_counting() -> None:
-    for number in _signals_of_the_program():
-        with contextlib.suppress(ValueError):  # in a subinterpreter
-            signals.begin_counting(number)
-
-
-def count_signals() -> None:
-    """Starts counting SIGINT and SIGTERM. Call this when a node or an app has started.
-
-    Counting cannot wait for the shutdown: the program's handler may react to the first signal by
-    starting the shutdown, without cancelling a task, and that signal must be counted too.
-    """
-    if _signals_of_the_program():
-        _counted_at_start.set(_counted())
-        _begin_counting()
-        # Again, in case the `with` block installs a handler.
-        asyncio.get_running_loop().call_soon(_begin_counting)
-
-
-class SecondSignal:
-    """Detects a second SIGINT or SIGTERM during one shutdown, so that the caller can tell the
-    resulting cancellation from other cancellations.
-
-    Normally the first signal is the first one counted since `count_signals`. But counting stops if
-    the program installs a new handler, so that signal may be missed. After a cancellation, this
-    class therefore assumes that the first signal has arrived, and treats the next one as the
-    second.
-    """
-
-    def __init__(self) -> None:
-        self._is_main_thread = threading.current_thread() is threading.main_thread()
-        _begin_counting()
-        self._count_after_first = max(_counted(), _counted_at_start.get() + 1)
-
-    def on_cancellation(self) -> None:
-        _begin_counting()
-        self._count_after_first = min(self._count_after_first, _counted())
-
-    def has_arrived(self) -> bool:
-        if not self._is_main_thread:
-            return False
-        owners = [_owner(signal.getsignal(number)) for number in SIGNALS]
-        is_counted = _counted() > self._count_after_first
-        return is_counted or any(each and each.has_second_signal for each in owners)
 
 
 class TaskShutdownSignals(ShutdownSignals):
@@ -219,15 +144,6 @@ class Stopped(SystemExit):
     def __init__(self, by: ThreadShutdownSignals) -> None:
         super().__init__(0)
         self.by = by
-
-
-def is_first_signal(interrupt: BaseException, cause: BaseException | None) -> bool:
-    """Whether `interrupt`, an exception raised during a blocking shutdown, comes from the first
-    signal rather than a second one. `cause` is the exception that started the shutdown, if any."""
-    if isinstance(interrupt, Stopped):
-        return not interrupt.by.has_second_signal
-    from_signals = KeyboardInterrupt, SystemExit
-    return isinstance(interrupt, from_signals) and not isinstance(cause, from_signals)
 
 
 class ThreadShutdownSignals(ShutdownSignals):

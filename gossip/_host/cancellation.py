@@ -1,4 +1,4 @@
-"""Runs a shutdown to its end, even if the task that runs it is cancelled.
+"""Runs a shutdown to its end, even if its task is cancelled or its thread is interrupted.
 
 `asyncio.shield` is not enough: the cancelled caller would continue and exit the process, and
 `asyncio.run` cancels the shielded task too when it ends. So a cancelled step is called again.
@@ -12,12 +12,14 @@ import sys
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 
-from gossip._io.tasks import forget_outcome, spawn
-from gossip._runtime.shutdown_signals import SecondSignal
+from gossip._host.signals import SecondSignal
+from gossip._io.tasks import start_in_this_context
 
 _log = logging.getLogger("gossip")
 
 Step = Callable[[], Awaitable[object]]
+
+_INTERRUPTIONS = (KeyboardInterrupt, SystemExit)
 
 
 async def run_to_end(*steps: Step, in_task: bool = False) -> None:
@@ -41,14 +43,27 @@ async def run_to_end(*steps: Step, in_task: bool = False) -> None:
         raise stop.cancellation
 
 
+def wait_to_end(wait: Callable[[], None], cause: BaseException | None) -> None:
+    """Calls `wait`, which blocks until a stop has ended. The exception of a first signal is raised
+    only after that end. `cause` is the exception that has begun the stop, if any."""
+    is_interrupted = isinstance(cause, _INTERRUPTIONS)
+    second_signal = SecondSignal(is_interrupted=is_interrupted, is_blocking=True)
+    try:
+        wait()
+    except _INTERRUPTIONS:
+        if not second_signal.ends_stop():
+            wait()
+        raise
+
+
 class _Stop:
     """Runs steps, and keeps the latest cancellation of the current task."""
 
     def __init__(self) -> None:
         self.cancellation: asyncio.CancelledError | None = None
-        self._second_signal = SecondSignal()
-        if (task := asyncio.current_task()) is not None and task.cancelling():
-            self._second_signal.on_cancellation()
+        task = asyncio.current_task()
+        is_cancelled = task is not None and task.cancelling() > 0
+        self._second_signal = SecondSignal(is_interrupted=is_cancelled)
 
     async def run(self, step: Step) -> None:
         try:
@@ -77,19 +92,17 @@ class _Stop:
         task.result()
 
     def _defer(self, cancellation: asyncio.CancelledError) -> None:
-        if self._second_signal.has_arrived():
+        if self._second_signal.ends_stop():
             raise cancellation
         self.cancellation = cancellation
-        self._second_signal.on_cancellation()
 
 
 def _start(step: Step) -> asyncio.Task[None]:
     async def call() -> None:
         await step()
 
-    task = spawn(call())
-    forget_outcome(task)  # `run_in_task` raises the task's exception
-    return task
+    # In a copy of the context, a subclass's `close` could not reset what its `start` has set.
+    return start_in_this_context(call())
 
 
 def was_cancelled(task: asyncio.Task[None]) -> bool:
@@ -101,7 +114,10 @@ def was_cancelled(task: asyncio.Task[None]) -> bool:
 def _shield_from_anyio() -> AbstractContextManager[object]:
     """Returns a shielded anyio cancel scope if anyio is in use. Otherwise a cancelled scope would
     cancel the task again in every iteration of the event loop, and keep the processor busy."""
-    if "anyio._backends._asyncio" not in sys.modules:  # then no scope exists
+    # Not `anyio.CancelScope`: a blocking node inherits its caller's context, which may name trio.
+    backend = sys.modules.get("anyio._backends._asyncio")
+    kind = getattr(backend, "CancelScope", None)
+    if kind is None:  # then no scope exists
         return nullcontext()
-    scope: AbstractContextManager[object] = sys.modules["anyio"].CancelScope(shield=True)
+    scope: AbstractContextManager[object] = kind(shield=True)
     return scope

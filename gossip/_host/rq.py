@@ -1,4 +1,4 @@
-"""Lets nodes leave at the end of a job of RQ, whose process then ends with `os._exit`."""
+"""RQ. The process of a job ends with `os._exit`, so the end of the job reports `exiting`."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
+from gossip._host import phases
 from gossip._io.patching import may_patch
-from gossip._util.exit_hooks import run_exit_hooks
 
 _ENDINGS = {"handle_job_success"}, {"handle_job_retry"}, {"handle_job_failure", "handle_exception"}
 """The methods that RQ calls last, for each outcome. The order of the last two varies."""
@@ -38,7 +38,7 @@ def _leaving(method: Callable[..., object], name: str, pending: set[str]) -> Cal
         result = method(*args, **kwargs)
         pending.discard(name)
         if not pending:
-            run_exit_hooks()
+            phases.exiting()
         return result
 
     return call

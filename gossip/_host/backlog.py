@@ -1,0 +1,54 @@
+"""The connections that wait at gunicorn's port while all workers are busy. A stop resets them."""
+
+from __future__ import annotations
+
+import asyncio
+import select
+import socket
+import struct
+import sys
+from contextlib import suppress
+from typing import Any
+
+STEADY_LOAD_SECONDS = 3.0
+"""How long a stopping worker serves a backlog that new connections keep full. The handover comes
+afterwards, and `docker stop` allows 10 s for all."""
+
+_POLL_SECONDS = 0.02
+_TCP_INFO = struct.Struct("24xI")  # for a listening socket, `tcpi_unacked` is the backlog's length
+
+
+async def wait_until_accepted(worker: Any) -> None:
+    """Waits until the connections that wait now are accepted, for up to half of `graceful_timeout`.
+
+    An empty backlog cannot be the only end: a proxy with a fixed upstream never stops sending.
+    """
+    loop = asyncio.get_running_loop()
+    began = loop.time()
+    requests_before = worker.nr
+    # OSError and ValueError mean that the sockets are already closed.
+    with suppress(TimeoutError, OSError, ValueError):
+        length_before = _length(worker.sockets)
+        async with asyncio.timeout(worker.cfg.graceful_timeout / 2):
+            while length := _length(worker.sockets):
+                accepted = worker.nr - requests_before
+                if accepted > length_before:
+                    return
+                is_refilled = length_before - length < accepted / 2
+                if accepted and is_refilled and loop.time() - began > STEADY_LOAD_SECONDS:
+                    return
+                await asyncio.sleep(_POLL_SECONDS)
+
+
+def _length(sockets: list[Any]) -> int:
+    readable, _, _ = select.select(sockets, [], [], 0)
+    return sum(map(_length_of, readable))
+
+
+def _length_of(listener: Any) -> int:
+    """A backlog whose length the system does not tell counts as full."""
+    if sys.platform == "linux":
+        with suppress(OSError):  # a Unix socket
+            info = listener.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)
+            return int(_TCP_INFO.unpack(info)[0]) or socket.SOMAXCONN
+    return socket.SOMAXCONN

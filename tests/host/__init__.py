@@ -1,0 +1,1 @@
+"""Signals, web servers and the order of a stop."""

@@ -1,0 +1,140 @@
+"""Real servers report the events of a stop, in their order. A recorder stands for the node."""
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+from contextlib import contextmanager
+from http.client import HTTPConnection
+
+import pytest
+
+from tests.support.nodes import SECONDS_MAX
+from tests.support.processes import need, running
+
+pytestmark = pytest.mark.sockets(runs=1)
+
+PROGRAM = """
+import asyncio, os, signal, sys, threading
+from gossip._host import backlog, interpreter_exit, phases, uvicorn as hooks, web_servers
+
+def say(*words):
+    os.write(1, f"{' '.join(map(str, words))}\\n".encode())
+
+class Recorder:
+    started = property(lambda self: self)
+    def call(self, work, *arguments): return work(*arguments)
+    def wait(self, work, *arguments): asyncio.run(work(*arguments))
+    def soon(self, function): self.loop.call_soon_threadsafe(function)
+    def has_registered(self): return True
+    async def register_sockets(self, sockets):
+        say("registered")
+        if __name__ == "__main__":
+            for name in sys.argv[1:]:
+                signal.raise_signal(signal.Signals[name])
+    async def drain(self, is_replaced): say("drain", is_replaced)
+    async def withdraw(self, is_replaced): say("withdraw", is_replaced)
+
+async def leave_process_nodes(): say("process nodes")
+async def leave_all_nodes(): say("all nodes")
+async def accept_backlog(worker): say("backlog")
+def drain_apps(): say("apps")
+def leave(): say("leave")
+def close(): say("close")
+
+def serve(attach):
+    service = Recorder()
+    service.loop = asyncio.new_event_loop()
+    threading.Thread(target=service.loop.run_forever, daemon=True).start()
+    phases.leave_process_nodes.add(leave_process_nodes)
+    phases.leave_all_nodes.add(leave_all_nodes)
+    phases.drain_apps_of_workers.add(drain_apps)
+    phases.leave_blocking_nodes.add(leave)
+    phases.stop_packet_threads.add(close)
+    interpreter_exit.call_when_main_thread_ends(phases.main_thread_ended)
+    attach(service)
+
+def app(environment, respond):
+    respond("200 OK", [])
+    return []
+
+backlog.wait_until_accepted = accept_backlog
+if "HIDE_MASTER" in os.environ:
+    os.access = lambda *_: False
+if __name__ == "__main__":
+    import uvicorn
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    web_servers.call_at_start(serve)
+    hooks.watch_shutdown()
+    hooks.watch_termination()
+    uvicorn.run(app, port=0, lifespan="off", ws="none", log_level="error")
+else:
+    web_servers.call_at_start(serve)
+"""
+EXIT = ["apps", "leave", "close"]
+
+
+@pytest.mark.parametrize(
+    ("signals", "expected"),
+    [
+        (["SIGTERM"], ["drain False", "withdraw False", "process nodes", "all nodes"]),
+        (["SIGTERM", "SIGINT"], ["process nodes"]),
+    ],
+)
+def test_uvicorn_runs_all_phases_unless_a_second_signal_comes(signals, expected):
+    need("uvicorn")
+    command = sys.executable, "-c", PROGRAM, *signals
+    done = subprocess.run(command, capture_output=True, text=True, timeout=3 * SECONDS_MAX)
+    assert done.stdout.splitlines() == ["registered", *expected], done.stderr
+    assert done.returncode == -signal.SIGTERM
+
+
+@contextmanager
+def gunicorn(folder, *options, **variables):
+    need("gunicorn")
+    (folder / "recorded.py").write_text(PROGRAM)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        descriptor = listener.fileno()
+        with running(
+            *(sys.executable, "-m", "gunicorn", "--preload", "recorded:app"),
+            *("--pythonpath", str(folder), "--bind", f"fd://{descriptor}", *options),
+            env=os.environ | variables,
+            pass_fds=[descriptor],
+            start_new_session=True,
+        ) as server:
+            assert server.stdout.readline() == "registered\n"
+            server.address = listener.getsockname()
+            yield server
+
+
+def next_stop(server, *, has_successor):
+    events = []
+    while "close" not in events or (has_successor and "registered" not in events):
+        events.append(server.stdout.readline().strip())
+        assert events[-1], events
+    return [each for each in events if each != "registered"]
+
+
+@pytest.mark.parametrize("variables", [{}, {"HIDE_MASTER": "1"}], ids=["same user", "other user"])
+def test_a_worker_of_gunicorn_knows_whether_its_master_stays(tmp_path, variables):
+    with gunicorn(tmp_path, "--max-requests", "1", "--threads", "2", **variables) as server:
+        server.send_signal(signal.SIGHUP)
+        reload = ["drain True", "withdraw True", "withdraw True", *EXIT]
+        assert next_stop(server, has_successor=True) == reload
+
+        connection = HTTPConnection(*server.address)
+        connection.request("GET", "/")
+        connection.getresponse().close()
+        connection.close()
+        assert next_stop(server, has_successor=True) == ["withdraw True", *EXIT]
+
+        server.terminate()
+        stop = ["drain False", "withdraw False", "backlog", *EXIT]
+        assert next_stop(server, has_successor=False) == stop
+
+
+def test_a_worker_of_uvicorn_knows_that_gunicorn_reloads(tmp_path):
+    with gunicorn(tmp_path, "--worker-class", "uvicorn.workers.UvicornWorker") as server:
+        server.send_signal(signal.SIGHUP)
+        assert next(line for line in server.stdout if "drain" in line) == "drain True\n"

@@ -29,6 +29,7 @@ class AckMonitor:
         call_later: sets a timer.
         socket_of: returns the socket of a connection, or None if it needs no more checks.
         on_dead: called with a connection that must be closed.
+        on_check: called with a connection at each check, and so soon after each write.
     """
 
     def __init__(
@@ -36,7 +37,9 @@ class AckMonitor:
         call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle],
         socket_of: Callable[[Connection], Any],
         on_dead: Callable[[Connection], None],
+        on_check: Callable[[Connection], object] = bool,
     ) -> None:
+        self._on_check = on_check
         self._call_later, self._socket_of, self._on_dead = call_later, socket_of, on_dead
         # For each connection, the first check since which an ACK has been missing. The time of the
         # last ACK does not tell that, because the connection may have been idle afterwards.
@@ -60,6 +63,7 @@ class AckMonitor:
     def _check_all(self) -> None:
         self._timer = None
         for connection in list(self._watched):
+            self._on_check(connection)
             self._check(connection)
         self._schedule()
 

@@ -179,7 +179,7 @@ async def test_each_request_has_its_own_timeout(world):
 async def test_a_member_that_reads_nothing_does_not_fill_the_memory(world, monkeypatch, caplog):
     monkeypatch.setattr(limits, "MEMBER_BYTES", MIB // 4)
     _, opened = await workers(world, "chat", "chat")
-    opened["b"][0].peers["a"]._connection._transport.pause_reading()
+    opened["b"][0].peers["a"]._connection.pause_reading()
     peer = opened["a"][0].peers["b"]
     for _ in range(8):
         peer.send(bytes(MIB))
@@ -202,7 +202,7 @@ async def test_a_session_is_congested_from_half_of_the_queue(world, monkeypatch)
 @gossip.sim.test(seeds=1)
 async def test_drains_that_time_out_leave_nothing_behind(world):
     _, opened = await workers(world, "chat", "chat")
-    opened["b"][0].peers["a"]._connection._transport.pause_reading()
+    opened["b"][0].peers["a"]._connection.pause_reading()
     peer = opened["a"][0].peers["b"]
     peer.send(bytes(8 * MIB))
     with pytest.raises(TimeoutError):
@@ -214,7 +214,7 @@ async def test_drains_that_time_out_leave_nothing_behind(world):
 async def test_the_pause_between_dials_stops_growing(world, monkeypatch):
     dials = []
 
-    async def refuse(sockets, connection, address):
+    async def refuse(sockets, connection, address, omit_tls):
         dials.append(world.now)
         raise ConnectError("connection refused")
 
@@ -318,7 +318,7 @@ async def test_a_node_without_descriptors_blames_itself_every_30_seconds(
 async def test_failed_dials_are_a_problem_after_10_seconds_and_a_missing_one_after_15(
     world, monkeypatch
 ):
-    async def refuse(*_):
+    async def refuse(*_, omit_tls):
         raise ConnectError("connection refused")
 
     monkeypatch.setattr(Sockets, "dial", refuse)

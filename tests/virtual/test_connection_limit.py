@@ -86,7 +86,7 @@ async def test_no_peer_warns_of_a_busy_newcomer(world, monkeypatch, caplog):
 
 @gossip.sim.test(seeds=1)
 async def test_a_closed_port_is_reported_early_among_many_peers(world, monkeypatch, caplog):
-    async def refuse(*_):
+    async def refuse(*_, omit_tls):
         raise ConnectError("connection refused")
 
     monkeypatch.setattr(limits, "BUSY_SECONDS_PER_PEER", 100)

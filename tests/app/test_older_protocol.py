@@ -27,7 +27,8 @@ def kinds(monkeypatch):
     on_hello, dispatch, kinds = RunningApp._on_hello, AppContext.dispatch, set()
 
     def without_protocol(self, peer, statuses: dict[str, object]) -> None:
-        on_hello(self, peer, {name: each for name, each in statuses.items() if name != "protocol"})
+        del statuses["protocol"], statuses["compares"]
+        on_hello(self, peer, statuses)
 
     def record(self, peer, id, data):
         if peer is not self.local:

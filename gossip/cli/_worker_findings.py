@@ -15,6 +15,8 @@ from gossip._util.text import listed, printable
 from gossip.evidence import Problem
 from gossip.members import Member
 
+_SHARED_LEVELS = {"job": "FAIL", "task-ended": "NOTE"}
+
 _MAY_BE_OVER = "key", "label", "kind", "name"
 """A node keeps these problems for an hour, and only an agent checks whether they still exist."""
 
@@ -46,7 +48,7 @@ def reported_findings(
     # Waiting keys and late jobs come last, because most other faults also cause them.
     found.sort(key=lambda each: each.code == "owner")
     shared = [
-        Finding(it.code, printable(it.text), level="FAIL" if it.code == "job" else "WARN")
+        Finding(it.code, printable(it.text), level=_SHARED_LEVELS.get(it.code, "WARN"))
         for it in filter(wanted, shared_problems(workers))
     ]
     return [*_clock_findings(workers), *found, *shared]

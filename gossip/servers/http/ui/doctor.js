@@ -10,7 +10,7 @@ const RARELY = 60000
 const OFTEN = 10000
 const SMALL_POOL = 16
 const MEMBERS = 4 // maximum number of failed members listed
-const MARKS = { FAIL: "critical", WARN: "warning", OVER: "left" }
+const MARKS = { FAIL: "critical", WARN: "warning", NOTE: "left", OVER: "left" }
 
 /** The last findings, without failed members, for which the stream has newer data. */
 export let findings = []

@@ -109,7 +109,7 @@ export function headline(agent, services, members, findings) {
 
 const APP_CODES =
   /^(blocked|failover|function|handover|job|limit|no-store|overload|owner|store|task-)/
-const isOfApp = finding => APP_CODES.test(finding.code)
+const isOfApp = finding => finding.level !== "NOTE" && APP_CODES.test(finding.code)
 
 const isAffected = service => service.instances.some(isCutOff)
 

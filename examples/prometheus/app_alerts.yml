@@ -78,3 +78,62 @@ groups:
         annotations:
           summary: Takes of the limit {{ $labels.name }} in {{ $labels.app }} reach no owner.
           description: Look for a blocked worker or port with `gossip doctor`.
+
+      - alert: GossipFunctionSick
+        expr: gossip_worker_problems{code=~"function-error|function-stuck"} > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: A function keeps raising or hangs at {{ $labels.worker }} ({{ $labels.code }}).
+          description: See which one with `gossip app`.
+
+      - alert: GossipHandoverFailing
+        expr: count by (job) (gossip_worker_problems{code="handover"} > 0)
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: An app of {{ $labels.job }} cannot read or move entries at {{ $value }} workers.
+          description: See which ones with `gossip app`.
+
+      - alert: GossipTaskFailing
+        expr: count by (job) (gossip_worker_problems{code="task-error"} > 0)
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: Tasks of {{ $labels.job }} keep failing, or cannot start, at {{ $value }} workers.
+          description: See the task and the cause with `gossip app`.
+
+      - alert: GossipTaskStuck
+        expr: gossip_worker_problems{code="task-stuck"} > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: A canceled task does not end at {{ $labels.worker }}, so its key cannot move.
+          description: See the task and its key with `gossip app`.
+
+      - alert: GossipTasksWaiting
+        expr: count by (job, app, name) (min_over_time(gossip_app_task_waiting[2m]) > 0)
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: Some keys of {{ $labels.name }} in {{ $labels.app }} have no task.
+          description: Look for a full or stuck worker with `gossip app {{ $labels.app }}`.
+
+      - alert: GossipRequestsFailing
+        expr: >-
+          sum by (job, service) (rate(gossip_service_errors_total[5m]))
+          > 0.05 * sum by (job, service) (rate(gossip_service_attempts_total[5m]))
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: Over 5 % of the attempts to reach {{ $labels.service }} fail.
+          description: See its instances with `gossip services`.
+
+      # Retries hide one failing instance from the share of errors.
+      - alert: GossipInstanceFailing
+        expr: count by (job) (gossip_worker_problems{code="service"} > 0)
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: Requests to a service or an instance keep failing at {{ $value }} workers.
+          description: See the service and the address with `gossip doctor`.

@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterator
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
@@ -28,7 +29,8 @@ REQUIRED = os.environ.get("GOSSIP_REQUIRE_EXAMPLES", "0") not in ("", "0")
 
 def expressions() -> Iterator[str]:
     board = json.loads((FOLDER / "dashboard.json").read_text())
-    for panel in board["panels"]:
+    # tests/contrib/test_worker_metrics.py checks the later panels, which show workers.
+    for panel in takewhile(lambda each: each["title"] != "Apps", board["panels"]):
         yield from (target["expr"] for target in panel.get("targets", []))
     # An expression goes on in lines that are indented further.
     yield from re.findall(r"^ +expr: (.*(?:\n {10}.*)*)", ALERTS.read_text(), re.MULTILINE)

@@ -26,6 +26,23 @@ tests:
         values: 0x10 1x10
       - series: 'gossip_app_limit_unsure_total{job="p", worker="a", app="shop", name="logins"}'
         values: 0+1x20
+      - {series: 'gossip_worker_problems{job="p", worker="a", code="function-error"}', values: 1x20}
+      - {series: 'gossip_worker_problems{job="p", worker="a", code="handover"}', values: 1x20}
+      - {series: 'gossip_worker_problems{job="p", worker="a", code="task-error"}', values: 1x20}
+      - {series: 'gossip_worker_problems{job="p", worker="a", code="task-stuck"}', values: 1x20}
+      - {series: 'gossip_worker_problems{job="p", worker="a", code="service"}', values: 1x20}
+      - {series: 'gossip_worker_problems{job="p", worker="b", code="task-error"}', values: 1x20}
+      - series: 'gossip_app_task_waiting{job="p", worker="a", app="shop", name="poll"}'
+        values: 4x20
+      - series: 'gossip_service_attempts_total{job="p", worker="a", service="web"}'
+        values: 0+100x20
+      - series: 'gossip_service_errors_total{job="p", worker="a", service="web"}'
+        values: 0+6x20
+      # A service without instances has errors, but no attempts.
+      - series: 'gossip_service_attempts_total{job="p", worker="a", service="gone"}'
+        values: 0x20
+      - series: 'gossip_service_errors_total{job="p", worker="a", service="gone"}'
+        values: 0+6x20
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 15m
@@ -39,6 +56,13 @@ tests:
           - {labels: '{alertname="GossipJobLate"}', value: 1}
           - {labels: '{alertname="GossipJobFailing"}', value: 2}
           - {labels: '{alertname="GossipLimitUnsure"}', value: 1}
+          - {labels: '{alertname="GossipFunctionSick"}', value: 1}
+          - {labels: '{alertname="GossipHandoverFailing"}', value: 1}
+          - {labels: '{alertname="GossipTaskFailing"}', value: 1}
+          - {labels: '{alertname="GossipTaskStuck"}', value: 1}
+          - {labels: '{alertname="GossipTasksWaiting"}', value: 1}
+          - {labels: '{alertname="GossipRequestsFailing"}', value: 2}
+          - {labels: '{alertname="GossipInstanceFailing"}', value: 1}
     alert_rule_test:
       - eval_time: 15m
         alertname: GossipStoreFailing
@@ -60,6 +84,15 @@ tests:
         values: 0+4x40 stale
       - series: 'gossip_app_limit_unsure_total{job="p", worker="new", app="shop", name="logins"}'
         values: _x40 0 3x39
+      - {series: 'gossip_worker_problems{job="p", worker="a", code="task-error"}', values: 0x9 1x8 0x62}
+      - {series: 'gossip_worker_problems{job="p", worker="a", code="task-stuck"}', values: 0x9 1x3 0x67}
+      - {series: 'gossip_worker_problems{job="p", worker="a", code="service"}', values: 0x9 1x8 0x62}
+      - series: 'gossip_app_task_waiting{job="p", worker="a", app="shop", name="poll"}'
+        values: _x40 9x3 0x36
+      - series: 'gossip_service_attempts_total{job="p", worker="a", service="web"}'
+        values: 0+100x80
+      - series: 'gossip_service_errors_total{job="p", worker="a", service="web"}'
+        values: 0+4x80
     promql_expr_test:
       - expr: count_over_time(ALERTS{alertstate="firing"}[20m])
         eval_time: 20m

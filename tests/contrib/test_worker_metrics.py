@@ -1,11 +1,13 @@
 """The metrics route of each web framework, and the alert rules for it."""
 
 import asyncio
+import json
 import os
 import re
 import shutil
 import subprocess
 import sys
+from itertools import dropwhile
 from pathlib import Path
 
 import httpx
@@ -15,9 +17,11 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import gossip
 import gossip.sim
+from gossip.catalog import Services
 from gossip.cli.main import COMMANDS
 from gossip.contrib import _worker_metrics
 from gossip.contrib.fastapi import lifespan, metrics, router
+from gossip.contrib.httpx import AsyncTransport
 from tests.app.pool import Pool, on
 from tests.support.manual import ROOT
 from tests.support.nodes import blocking_node, own_loopback, serf_node
@@ -44,6 +48,11 @@ def declare(app, worker):
     async def invoices():
         pass
 
+    @app.task
+    async def listen():
+        await asyncio.Event().wait()
+
+    worker.settings = {"state": True}
     app.presence('a "name"\\ with é')
     worker.add, worker.price, worker.logins = add, price, app.limit("logins", 5, per=60)
 
@@ -61,6 +70,16 @@ async def scrape(worker):
     return (await on(worker, _worker_metrics.scrape(worker.node))).decode()
 
 
+async def request_unreachable_service(node):
+    async with (
+        Services(node) as services,
+        httpx.AsyncClient(transport=AsyncTransport(services)) as client,
+    ):
+        await services.register("web", port=8000)
+        with pytest.raises(httpx.TransportError):
+            await client.get("http://web/")
+
+
 @pytest.fixture(scope="module")
 def exported():
     """A scrape of two workers that have used each feature."""
@@ -71,6 +90,7 @@ def exported():
         for each in workers:
             for use in each.add.at_owner, each.price.get, each.logins.take:
                 await on(each, use("ada@example.org"))
+        await on(workers[0], request_unreachable_service(workers[0].node))
         texts.append(await scrape(workers[0]))
 
     gossip.sim.World(1).play(story)
@@ -114,6 +134,26 @@ def test_the_alerts_name_metrics_and_commands_that_exist(exported):
     codes = {code for each in re.findall(r'code=~?"(.*?)"', rules) for code in each.split("|")}
     assert set() < codes <= {each.labels.get("code") for each in found}
     assert set() < {*re.findall(r"`gossip ([a-z-]+)", rules)} <= COMMANDS.keys()
+
+
+def dashboard_queries():
+    panels = json.loads(ALERTS.with_name("dashboard.json").read_text())["panels"]
+    of_workers = dropwhile(lambda each: each["title"] != "Apps", panels)
+    return [target["expr"] for panel in of_workers for target in panel.get("targets", [])]
+
+
+def test_the_dashboard_names_metrics_that_exist(exported):
+    named = {*re.findall(r"gossip_\w+", " ".join(dashboard_queries()))}
+    assert set() < named <= {each.name for each in samples(exported)}
+
+
+@needs_promtool
+def test_promtool_accepts_the_queries_of_the_dashboard(tmp_path):
+    queries = [each.replace("$__rate_interval", "1m") for each in dashboard_queries()]
+    rules = [{"record": f"query{number}", "expr": each} for number, each in enumerate(queries)]
+    path = tmp_path / "rules.yml"
+    path.write_text(json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))
+    subprocess.run(["promtool", "check", "rules", path], check=True)
 
 
 @needs_promtool

@@ -22,7 +22,8 @@ class Fleet:
         wrong: the promises that were broken.
     """
 
-    def __init__(self, world, form="list", keys=DEVICES):
+    def __init__(self, world, form="list", keys=DEVICES, **options):
+        self.options = options
         self.world, self.form, self.keys = world, form, keys
         self.pool = Pool(world, self.declare)
         self.inside, self.starts, self.polls = defaultdict(list), Counter(), Counter()
@@ -50,7 +51,7 @@ class Fleet:
 
         worker.add = add
         if has_task:
-            app.task(keys=self.keys if self.form == "list" else entries)(poll)
+            app.task(keys=self.keys if self.form == "list" else entries, **self.options)(poll)
 
     def _count(self, key, worker):
         if worker.entries.get(key) != self.polls[key]:
@@ -89,6 +90,45 @@ class Fleet:
 
     def one(self):
         return random.choice([each for each in self.pool.workers.values() if not each.stopping])
+
+
+def pool_with(world, code, **options):
+    """`code` gets its worker first."""
+
+    def declare(app, worker):
+        async def poll(*key):
+            await code(worker, *key)
+
+        app.task(**options)(poll)
+
+    return Pool(world, declare)
+
+
+async def forever():
+    await asyncio.Event().wait()
+
+
+def listed_by_function(fleet, lists, plain=False, refresh=5):
+    """`lists` has the keys, or an exception, of each worker that differs from the others."""
+
+    def declare(app, worker):
+        def read():
+            if isinstance(found := lists.get(worker.name, fleet.keys), Exception):
+                raise found
+            yield from found
+
+        async def read_async():
+            return [*read()]
+
+        @app.task(keys=read if plain else read_async, refresh=refresh)
+        async def poll(key):
+            with fleet.running(key, worker):
+                try:
+                    await forever()
+                finally:
+                    await asyncio.sleep(fleet.clean_up(key))
+
+    return Pool(fleet.world, declare)
 
 
 def problems(*workers):

@@ -1,0 +1,316 @@
+"""A task that has swallowed its cancellation is cancelled again, and a clean-up is not."""
+
+import asyncio
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
+from functools import partial
+
+import pytest
+
+import gossip.sim
+from gossip._app.execution.wrappers import in_own_context
+from gossip._app.tasks.clean_up import swallowing_tasks
+from tests.app.fleet import DEVICES, forever, pool_with, problems, stats
+from tests.app.pool import Pool, on
+
+story = gossip.sim.test(seeds=1)
+
+
+@asynccontextmanager
+async def connection(close):
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(close)
+        yield
+
+
+async def fail():
+    raise OSError
+
+
+async def swallow_one():
+    with suppress(asyncio.CancelledError):
+        await forever()
+
+
+# Tasks that are cleaning up after a cancellation.
+
+
+async def in_finally():
+    try:
+        await forever()
+    finally:
+        await forever()
+
+
+async def in_except():
+    try:
+        await forever()
+    except asyncio.CancelledError:
+        await forever()
+
+
+async def in_finally_without_exception():
+    try:
+        await swallow_one()
+    finally:
+        with suppress(OSError):
+            await forever()
+
+
+async def in_exit_without_exception():
+    class Session:
+        async def __aenter__(self):
+            pass
+
+        async def __aexit__(self, *error):
+            await forever()
+
+    async with Session():
+        await swallow_one()
+
+
+async def after_a_failed_close():
+    async with connection(forever), connection(fail):
+        await forever()
+
+
+async def in_the_close_of_a_generator():
+    async def messages():
+        try:
+            yield
+        finally:
+            await forever()
+
+    stream = messages()
+    await anext(stream)
+    await swallow_one()
+    await stream.aclose()
+
+
+async def in_a_child_that_it_cancels():
+    children = [asyncio.create_task(in_finally())]
+    await swallow_one()
+    children[0].cancel()
+    await asyncio.wait(children)
+
+
+async def in_an_unknown_awaitable():
+    class Opaque:
+        def __await__(self):
+            return map(lambda future: future, forever().__await__())  # noqa: C417
+
+    await swallow_one()
+    await Opaque()
+
+
+# Tasks that go on working.
+
+
+async def swallows():
+    await swallow_one()
+    await forever()
+
+
+async def swallows_inside_try():
+    try:
+        async with connection(partial(asyncio.sleep, 0)):
+            await swallows()
+    finally:
+        await asyncio.sleep(0)
+
+
+async def swallows_in_a_loop_condition():
+    while await swallows():
+        with suppress(OSError):
+            await fail()
+
+
+async def reconnects():
+    while True:
+        with suppress(OSError):
+            await asyncio.sleep(0.001)  # the only `await` that lets a cancellation through
+            async with connection(fail):
+                await forever()
+
+
+# Ways to run either kind.
+
+
+async def directly(body):
+    await body()
+
+
+async def in_gather(body):
+    await asyncio.gather(forever(), body(), return_exceptions=True)
+
+
+async def in_child_task(body):
+    await asyncio.create_task(body())
+
+
+async def in_task_group(body):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(body())
+        await forever()
+
+
+async def in_generator(body):
+    async def messages():
+        yield await body()
+
+    async with aclosing(messages()) as stream:
+        async for _ in stream:
+            pass
+
+
+async def in_an_integration(body):
+    await in_own_context(body)()
+
+
+each_way = pytest.mark.parametrize(
+    "way", [directly, in_gather, in_child_task, in_task_group, in_generator, in_an_integration]
+)
+
+
+async def some_turns():
+    for _ in range(10):
+        await asyncio.sleep(0)
+
+
+async def is_cancelled_again(work):
+    before = asyncio.all_tasks()
+    task = asyncio.create_task(work)
+    await some_turns()
+    task.cancel()
+    await some_turns()
+    assert not task.done()
+    found = swallowing_tasks(task)
+    while others := asyncio.all_tasks() - before:
+        for each in others:
+            each.cancel()
+        await some_turns()
+    return bool(found)
+
+
+@each_way
+@pytest.mark.parametrize(
+    "body",
+    [
+        in_finally,
+        in_except,
+        in_finally_without_exception,
+        in_exit_without_exception,
+        after_a_failed_close,
+        in_the_close_of_a_generator,
+        in_a_child_that_it_cancels,
+        in_an_unknown_awaitable,
+    ],
+)
+async def test_a_clean_up_is_recognized(way, body):
+    assert not await is_cancelled_again(way(body))
+
+
+@each_way
+@pytest.mark.parametrize("body", [swallows, swallows_inside_try, swallows_in_a_loop_condition])
+async def test_a_swallowed_cancellation_is_recognized(way, body):
+    assert await is_cancelled_again(way(body))
+
+
+async def start_moving(world, body, **options):
+    """Returns a worker that has just cancelled the tasks of some keys."""
+    pool = pool_with(world, lambda worker, key: body(), keys=DEVICES[:6], **options)
+    [old] = await pool.add()
+    await asyncio.sleep(1)
+    pool.start()
+    await world.until(lambda: stats(old)["stopping"], step=0.01)
+    return old
+
+
+@pytest.mark.parametrize("body", [swallows, reconnects, partial(in_task_group, reconnects)])
+@story
+async def test_a_task_is_cancelled_again_after_ten_seconds(world, body, caplog):
+    old = await start_moving(world, body)
+    await asyncio.sleep(9.9)
+    assert stats(old)["stopping"] > 1
+    await asyncio.sleep(0.2)
+    assert not stats(old)["stopping"]
+    assert caplog.text.count("has swallowed its cancellation") == 1
+
+
+@pytest.mark.parametrize(("body", "cancel_again"), [(swallows, False), (in_finally, True)])
+@story
+async def test_a_task_that_is_not_cancelled_again_is_stuck(world, body, cancel_again):
+    old = await start_moving(world, body, cancel_again=cancel_again)
+    await asyncio.sleep(9.9)
+    assert not problems(old)
+    for seconds in 2.2, 60:
+        await asyncio.sleep(seconds)
+        assert [code for code, _ in problems(old)] == ["task-stuck"]
+
+
+@story
+async def test_a_loop_that_swallows_every_cancellation_does_not_spin(world):
+    rounds = []
+
+    async def stubborn():
+        while len(rounds) < 2000:
+            rounds.append(await swallow_one())
+
+    old = await start_moving(world, stubborn)
+    await asyncio.sleep(40)
+    assert 100 < len(rounds) / stats(old)["stopping"] <= 200
+    rounds += [None] * 2000
+
+
+@story
+async def test_a_stop_hands_over_entries_although_all_tasks_swallow(world, caplog):
+    """A slow task of a list delays the first cancellation of the dict's tasks to half time."""
+    cancelled_at = []
+
+    def declare(app, worker):
+        worker.rooms = {}
+
+        @app.function(handover=worker.rooms, handover_type=dict[str, int])
+        async def open_room(room: str) -> None:
+            worker.rooms[room] = 1
+
+        @app.task(keys=worker.rooms)
+        async def run_room(room):
+            for _ in range(2):
+                await swallow_one()
+                cancelled_at.append(world.now)
+
+        @app.task(keys=DEVICES)
+        async def poll(key):
+            try:
+                await forever()
+            finally:
+                await asyncio.sleep(15 if worker.stopping else 0)
+
+        worker.open_room = open_room
+
+    pool = Pool(world, declare)
+    old, other = await pool.add(2)
+    for room in DEVICES:
+        await on(old, old.open_room.at_owner(room))
+    await asyncio.sleep(1)
+    began = world.now
+    await pool.stop(old)
+    assert {round(at - began) for at in cancelled_at} == {10, 18}
+    assert other.rooms.keys() == {*DEVICES}
+    assert "did not drain" not in caplog.text
+
+
+@story
+async def test_a_task_is_cancelled_again_after_its_node_has_closed(world):
+    ended = []
+
+    async def poll(worker):
+        try:
+            await swallows()
+        finally:
+            ended.append(worker)
+
+    [worker] = await pool_with(world, poll).add()
+    await asyncio.sleep(1)
+    await on(worker, worker.node.close())
+    await world.until(lambda: ended, within=11)

@@ -1,0 +1,142 @@
+"""The tasks of a worker that starts while its seeds fail, or while another worker is killed."""
+
+import asyncio
+import random
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+import pytest
+
+import gossip
+import gossip.sim
+from gossip._runtime.diagnostics.problems import Problems
+from gossip._runtime.join.other_machines import OtherMachines
+from gossip.reports import Contact, JoinReport, SeedReport
+from tests.app.fleet import DEVICES, Fleet, forever, stats
+from tests.app.pool import on, story_test
+from tests.support.waiting import until
+
+story = gossip.sim.test(seeds=1)
+
+
+async def start(fleet, name="new", app_delay=0, **settings):
+    """Unlike the workers of a `Pool`, this one runs its app without waiting for a second member."""
+    worker = SimpleNamespace(name=name)
+
+    async def program(name):
+        app = gossip.App("test")
+        fleet.declare(app, worker)
+        async with gossip.Node(name, **settings, **worker.settings) as worker.node:
+            worker.started_at = fleet.world.now
+            await asyncio.sleep(app_delay)
+            async with app.run(worker.node):
+                fleet.pool.workers[name] = worker
+                await asyncio.Event().wait()
+
+    worker.host = fleet.world.start(program, name)
+    await fleet.world.until(lambda: name in fleet.pool.workers, within=60, step=0.01)
+    return worker
+
+
+@pytest.mark.parametrize("form", ["list", "stored dict"])
+@story_test()
+async def test_seeds_that_resolve_late_cause_no_second_copy(world, form):
+    fleet = Fleet(world, form)
+    fleet.clean_up = lambda key: random.choice([0, 3])
+    await fleet.start(2)
+    resolves_at = world.now + random.uniform(1, 10)
+
+    async def seeds():
+        return ["w0" if world.now > resolves_at else "unknown"]
+
+    await start(fleet, seeds=seeds, retry_join=60)
+    await fleet.settled(within=resolves_at - world.now + 5)
+    assert not fleet.wrong
+
+
+@pytest.mark.parametrize("seeds", [["unknown"], ["test"], ["new", "test"]], ids=str)
+@story
+async def test_the_first_worker_waits_twelve_seconds_only_with_its_tasks(world, seeds):
+    """The host `test` has no node, so a dial to it times out."""
+    fleet = Fleet(world)
+    worker = await start(fleet, seeds=seeds)
+    await on(worker, worker.add.at_owner("a"))
+    assert world.now - worker.started_at < 0.5
+    await asyncio.sleep(11.5)
+    assert stats(worker)["waiting"] == len(DEVICES)
+    await fleet.settled(within=1)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"seeds": []},
+        {"seeds": ["new"]},
+        {"seeds": ["unknown"], "app_delay": 13},
+    ],
+    ids=str,
+)
+@story
+async def test_a_worker_that_expects_no_pool_starts_its_tasks_at_once(world, options):
+    fleet = Fleet(world)
+    await start(fleet, **options)
+    await fleet.settled(within=0.1)
+
+
+@story
+async def test_the_wait_ends_when_a_worker_with_tasks_joins(world):
+    fleet = Fleet(world)
+    await start(fleet, "first", seeds=["unknown"])
+    await start(fleet, "second", seeds=["first"])
+    await fleet.settled(within=0.3)
+    assert not fleet.wrong
+
+
+@story
+async def test_the_wait_does_not_delay_a_stop(world):
+    fleet = Fleet(world)
+    worker = await start(fleet, seeds=["unknown"])
+    await asyncio.wait_for(fleet.pool.stop(worker), 1)
+    assert not fleet.starts
+
+
+ITSELF = Contact(gossip.Address("127.0.0.1", 7946), itself=True)
+SIBLING = Contact(gossip.Address("127.0.0.1", 7947))
+REFUSED_HERE = Contact(gossip.Address("::1", 7946), "refused")
+REFUSED_ELSEWHERE = Contact(gossip.Address("10.0.0.6", 7946), "refused")
+
+
+@pytest.mark.parametrize(
+    ("seeds", "waits"),
+    [
+        ([(ITSELF, REFUSED_HERE)], False),
+        ([(ITSELF,), (REFUSED_HERE,)], True),
+        ([(SIBLING,), (REFUSED_HERE,)], False),
+        ([(ITSELF, REFUSED_ELSEWHERE)], True),
+        ([(SIBLING,), (REFUSED_ELSEWHERE,)], True),
+    ],
+)
+def test_which_failed_seeds_may_belong_to_a_pool(seeds, waits):
+    machines = OtherMachines({"10.0.0.5", "127.0.0.1"}, Problems())
+    machines.are_missing(JoinReport(tuple(SeedReport("seed", each) for each in seeds)))
+    assert machines.may_miss_pool() == waits
+
+
+@pytest.mark.sockets
+async def test_workers_of_one_machine_wait_together(gossip_isolated):
+    def failing_seeds():
+        raise OSError
+
+    async def poll(key):
+        await forever()
+
+    @asynccontextmanager
+    async def worker(name, *seeds):
+        app = gossip.App("test")
+        app.task(keys=DEVICES)(poll)
+        async with gossip.Node(name, seeds=[failing_seeds, *seeds]) as node, app.run(node):
+            yield SimpleNamespace(node=node)
+
+    async with worker("a") as first, worker("b", str(first.node.address)) as second:
+        await until(lambda: stats(first)["waiting"] + stats(second)["waiting"] == len(DEVICES))
+        assert stats(first)["starts_total"] == stats(second)["starts_total"] == 0

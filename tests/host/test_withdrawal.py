@@ -16,13 +16,13 @@ from tests.app.pool import on
 SERVER = "192.0.2.1"
 
 
-async def start(world, name, **service):
+async def start(world, name, settings=None, **service):
     async def program(_):
-        node = gossip.Node(name, seeds=["caller"], state=True)
+        node = gossip.Node(seeds=["caller"], state=True, **{"name": name} | (settings or {}))
         async with node, Services(node) as worker.services:
             worker.service = WorkerService(None, StartedNode(node, lambda _: None))
             await worker.service.register([gossip.Address("0.0.0.0", 80)])
-            if name != "caller":
+            if not name.startswith("caller"):
                 await worker.services.register("web", **{"address": SERVER, "port": 80} | service)
             await asyncio.Event().wait()
 
@@ -150,4 +150,28 @@ async def test_a_replaced_worker_that_crashes_is_not_kept(world):
 async def test_a_service_at_a_port_that_ends_with_the_worker_is_not_kept(world):
     listed, old = await start_pair(world, address="", port=9000)
     await replace(world, old)
+    assert await listed() == []
+
+
+@pytest.mark.parametrize("settings", [{}, {"leave_propagate_delay": 2.0}], ids=["quick", "gossip"])
+@gossip.sim.test(seeds=1)
+async def test_all_callers_keep_a_worker_that_leaves_without_a_drain(world, settings):
+    names = ["caller", *(f"caller-{number}" for number in range(11))]
+    callers = [await start(world, name) for name in names]
+    old = await start(world, "old", settings)
+    await on(old, old.service.withdraw(is_replaced=True))
+    await world.stop(old.host)
+    await asyncio.sleep(5)
+    assert all(each.services.pick("web") for each in callers)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_successor_with_the_same_name_ends_the_listing_only_when_it_registers(world):
+    listed, old = await start_pair(world)
+    await replace(world, old)
+    new = await start(world, "caller-that-has-not-registered", {"name": "old"})
+    assert await listed() == ["old"]
+    await on(new, new.services.register("web", address=SERVER, port=80))
+    await asyncio.sleep(1)
+    await world.stop(new.host)
     assert await listed() == []

@@ -29,7 +29,7 @@ PROGRAM = find_spec("tests.app.recipe_worker").origin
 SECONDS = 60
 REQUIRED = os.environ.get("GOSSIP_REQUIRE_EXAMPLES", "0") not in ("", "0")
 
-pytestmark = pytest.mark.sockets
+pytestmark = pytest.mark.sockets(runs=1)
 needs_redis = pytest.mark.skipif(
     shutil.which("redis-server") is None and not REQUIRED, reason="needs redis-server"
 )

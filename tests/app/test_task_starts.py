@@ -100,6 +100,20 @@ async def test_the_wait_does_not_delay_a_stop(world):
     assert not fleet.starts
 
 
+@pytest.mark.parametrize("delay", [0.002, 0.02])
+@story_test()
+async def test_a_worker_that_joins_just_after_a_kill_does_not_wait_for_the_dead(world, delay):
+    fleet = Fleet(world)
+    _, killed = await fleet.start(2)
+    await asyncio.sleep(6)
+    fleet.pool.kill(killed)
+    await asyncio.sleep(delay)
+    async with asyncio.timeout(1):
+        await fleet.pool.add()
+        await fleet.settled()
+    assert not fleet.wrong
+
+
 ITSELF = Contact(gossip.Address("127.0.0.1", 7946), itself=True)
 SIBLING = Contact(gossip.Address("127.0.0.1", 7947))
 REFUSED_HERE = Contact(gossip.Address("::1", 7946), "refused")
@@ -122,7 +136,7 @@ def test_which_failed_seeds_may_belong_to_a_pool(seeds, waits):
     assert machines.may_miss_pool() == waits
 
 
-@pytest.mark.sockets
+@pytest.mark.sockets(runs=1)
 async def test_workers_of_one_machine_wait_together(gossip_isolated):
     def failing_seeds():
         raise OSError

@@ -11,7 +11,7 @@ from tests.support.nodes import blocking_node
 
 
 @gossip.sim.test(seeds=1)
-async def test_the_end_of_a_block_gives_the_leave_5_seconds(world):
+async def test_the_end_of_a_block_gives_a_nodes_leave_15_seconds(world):
     async def program(name):
         async with gossip.Node(name, seeds=["a"], leave_propagate_delay=60.0):
             await asyncio.Event().wait()
@@ -20,7 +20,8 @@ async def test_the_end_of_a_block_gives_the_leave_5_seconds(world):
     host = await world.run(program, "b")
     began = world.now
     await world.stop(host)
-    assert world.now - began == pytest.approx(5, abs=0.1)
+    assert world.now - began == pytest.approx(15, abs=0.1)
+    assert gossip.Memberlist().config.leave_timeout == 5
 
 
 @pytest.mark.sockets(runs=1)

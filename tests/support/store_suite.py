@@ -163,15 +163,9 @@ async def a_loser_is_kept_and_reported(connect):
 
 async def a_token_shows_whether_rows_are_shared_and_leaves_no_row(connect):
     store, same, other = await connect(), await connect(), await connect("other")
-    assert await store.is_shared(same.has_token)
-    assert not await store.is_shared(other.has_token)
-
-    async def lose_it_in_a_failover(token):
-        *_, row = await all_rows(store, "store")
-        await store.swap("store", row.key, row.version, None)
-        return False
-
-    assert await store.is_shared(lose_it_in_a_failover)
+    async with store.token() as token:
+        assert await same.has_token(token)
+        assert not await other.has_token(token)
     assert [row.key for row in await all_rows(store, "store")] == [b"id"]
 
 

@@ -16,6 +16,7 @@ from tests.support.waiting import stall
 PASSWORD = "s3cret-pa55"
 SECONDS_MAX = 120
 OTHERS = "FROM pg_stat_activity WHERE application_name = 'gossip' AND datname = current_database()"
+TWO_CONNECTIONS = "[pgbouncer]\npool_mode = transaction\ndefault_pool_size = 2"
 NO_ROOT = ["unshare", "--user", "--map-user=1000", "--map-group=1000"]  # both refuse root
 
 
@@ -133,11 +134,12 @@ class Postgres(Server):
 
 
 class PgBouncer(Server):
-    """Pools the connections to a server by transaction, with two of them for each database."""
+    """Pools the connections to a server by transaction, with two of them for each database.
+    `settings` begins the section `[pgbouncer]`, and may choose another size."""
 
-    def __init__(self, server):
+    def __init__(self, server, settings=TWO_CONNECTIONS):
         super().__init__()
-        self._server = server
+        self._server, self._settings = server, settings
 
     def url_of(self, database):
         return f"postgresql://postgres@127.0.0.1:{self.port}/{database}"
@@ -152,9 +154,8 @@ class PgBouncer(Server):
     def _set_up(self):
         (self.folder / "pgbouncer.ini").write_text(
             f"[databases]\n* = host={self._server.folder} port={self._server.port} user=postgres\n"
-            f"[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {self.port}\n"
-            f"unix_socket_dir = {self.folder}\nauth_type = any\npool_mode = transaction\n"
-            "default_pool_size = 2\nserver_round_robin = 1\n"
+            f"{self._settings}\nlisten_addr = 127.0.0.1\nlisten_port = {self.port}\n"
+            f"unix_socket_dir = {self.folder}\nauth_type = any\nserver_round_robin = 1\n"
         )
 
 

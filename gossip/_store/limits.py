@@ -18,6 +18,14 @@ SCAN_BYTES: Final = 1 << 20
 """A page of a scan takes no further row once it has this many rows (keys, if it is read without
 values), or bytes."""
 
+SCAN_ALONE_MEMBERS: Final = 3
+"""Up to this many owners of a dict each scan its keys by themselves. More owners share a scan."""
+
+SCAN_STALL_SECONDS: Final = 2.0
+SCAN_ATTEMPTS: Final = 3
+"""How long a shared scan may make no progress, and how many members a member asks before it scans
+by itself. A shared scan waits a quarter of that time for further requests."""
+
 STORE_SECONDS: Final = 5
 """All waiting requests fail when the store has completed none for this long."""
 

@@ -11,7 +11,7 @@ import pytest
 
 import gossip
 import gossip.sim
-from gossip._app.entries.stored import cache, release, storeless
+from gossip._app.entries.stored import cache, release, scans, storeless
 from gossip._store.model import model_at
 from gossip._store.rows import StoreError
 from gossip._store.store import Store
@@ -21,6 +21,12 @@ from tests.support.entry_history import Call, apply, check, random_kind
 
 URL = "postgresql://db/site"
 KEYS = [f"k{number}" for number in range(6)]
+
+
+@pytest.fixture(autouse=True)
+def shared_scans(monkeypatch):
+    """These few workers share their scans, as those of a larger app do."""
+    monkeypatch.setattr(scans, "SCAN_ALONE_MEMBERS", 1)
 
 
 class Site(Pool):

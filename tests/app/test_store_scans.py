@@ -1,0 +1,263 @@
+"""Each stored entry reaches its owner without a call, and few scans of the store find them all."""
+
+import asyncio
+import os
+import random
+
+import pytest
+
+import gossip.sim
+from gossip._app.entries.stored import scans
+from gossip._app.entries.stored.loader import RowLoader
+from gossip._app.entries.stored.scanner import PossibleOwners
+from gossip._app.ownership.view import Servers, seed_of
+from gossip._store import limits
+from gossip._store.model import ModelEngine, model_at
+from tests.app import disruptions
+from tests.app.counters import SPACE, URL, count, counter, each_is, entries
+from tests.app.fleet import Fleet
+from tests.app.pool import Pool, on, story_test
+
+SIZE = int(os.environ.get("GOSSIP_TEST_MEMBERS", "8"))
+KEYS = [f"k{number}" for number in range(15 * SIZE)]
+once = gossip.sim.test(seeds=1)
+
+
+@pytest.fixture
+def scanners(monkeypatch):
+    """Lists the node that ran each scan of the entries."""
+
+    def listed_scan(engine, space, start, values):
+        if space.endswith(SPACE) and not start:
+            names.append(engine._node)
+        return scan(engine, space, start, values)
+
+    names, scan = [], ModelEngine.scan
+    monkeypatch.setattr(ModelEngine, "scan", listed_scan)
+    return names
+
+
+def site(app, worker):
+    counter(app, worker)
+    views = worker.views
+
+    @app.function(timeout=2)
+    async def pages(_: str = "") -> list[str]:
+        return sorted(views)
+
+    worker.pages = pages
+
+
+async def start(world, size=5):
+    pool = Pool(world, site)
+    first, *_ = await pool.add(size)
+    await asyncio.sleep(2)
+    await asyncio.gather(*(count(first, [key]) for key in KEYS))
+    return pool
+
+
+def by_rank(pool):
+    """The first one scans for the others."""
+    return [pool.workers[name] for name in Servers(pool.workers).ranking(SPACE.encode())]
+
+
+def keys_of(pool, worker):
+    owners = Servers(pool.workers)
+    return sorted(key for key in KEYS if owners.owner(key.encode()) == worker.name)
+
+
+async def all_loaded(pool, within):
+    await pool.world.until(lambda: entries(pool) == each_is(1, KEYS), within=within, step=0.1)
+
+
+def slow_scans(monkeypatch, seconds):
+    monkeypatch.setattr(limits, "SCAN_KEYS", len(KEYS) // 20)
+    model_at(URL).latency = seconds / 20
+
+
+# Counts.
+
+
+@pytest.mark.parametrize("power_cut", [False, pytest.param(True, marks=pytest.mark.slow)])
+@once
+async def test_a_crash_reads_all_rows_at_most_four_times(world, power_cut):
+    pool, model = await start(world, SIZE), model_at(URL)
+    model.rows_read = 0
+    pool.kill(by_rank(pool)[0], power_cut=power_cut)
+    await all_loaded(pool, within=30 if power_cut else 2)
+    await asyncio.sleep(2)
+    print(f"all rows were read {model.rows_read / len(KEYS):.1f} times")
+    assert model.rows_read <= 4 * len(KEYS)
+
+
+@once
+async def test_a_deploy_in_waves_needs_no_scan(world, scanners):
+    pool, model = await start(world, SIZE), model_at(URL)
+    old, wave = [*pool.workers.values()], SIZE // 4
+    model.rows_read = 0
+    scanners.clear()
+    for first in range(0, SIZE, wave):
+        await pool.add(wave)
+        await pool.stop(*old[first : first + wave])
+    await all_loaded(pool, within=1)
+    await asyncio.sleep(2)
+    print(f"all rows were read {model.rows_read / len(KEYS):.1f} times")
+    assert model.rows_read <= 8 * len(KEYS)
+    assert scanners == []
+
+
+@once
+async def test_only_a_newcomer_is_told_that_its_keys_are_named(world, monkeypatch):
+    def listed(loader, member, *arguments):
+        pairs.append({loader._app.local.name, member})
+        on_all_named(loader, member, *arguments)
+
+    pool, pairs, on_all_named = await start(world, 3), [], RowLoader.on_all_named
+    monkeypatch.setattr(RowLoader, "on_all_named", listed)
+    [new] = await pool.add()
+    assert set.intersection(*pairs) == {new.name}
+
+
+# Faults of the member that scans.
+
+
+@pytest.mark.parametrize(
+    "fault",
+    ["stall", *(pytest.param(it, marks=pytest.mark.slow) for it in ("kill", "down", "hang"))],
+)
+@once
+async def test_the_next_member_scans_if_the_first_fails(world, monkeypatch, scanners, fault):
+    pool = await start(world, 6)
+    first, *others, last = by_rank(pool)
+    slow_scans(monkeypatch, 0.5)
+    scanners.clear()
+    pool.kill(last)
+    await world.until(lambda: scanners, step=0.01)
+    if fault == "stall":
+        world.stall(first.host, 4.5)
+    elif fault == "kill":
+        pool.kill(first)
+    else:
+        model_at(URL).fail(fault, first.name)
+    await asyncio.sleep(4)
+    assert [sorted(each.views) for each in others] == [keys_of(pool, each) for each in others]
+    assert {*scanners} == {first.name, others[0].name}
+    model_at(URL).heal()
+    await all_loaded(pool, within=10)
+
+
+async def beside_a_stalled_scan(world):
+    """Returns a worker that lacks some entries, and all its keys."""
+    pool = await start(world)
+    first, worker, *_, last = by_rank(pool)
+    model_at(URL).fail("hang", first.name)
+    pool.kill(last)
+    await world.until(lambda: len(worker.node.alive()) == 4, step=0.01)
+    await asyncio.sleep(0.05)
+    assert sorted(worker.views) != keys_of(pool, worker)
+    return worker, keys_of(pool, worker)
+
+
+@once
+async def test_a_call_by_key_does_not_wait_for_a_scan(world):
+    worker, keys = await beside_a_stalled_scan(world)
+    began = world.now
+    assert await count(worker, [min({*keys} - worker.views.keys())]) == [2]
+    assert world.now < began + 0.05
+
+
+@pytest.mark.parametrize("by_key", [False, True])
+@once
+async def test_a_call_that_needs_all_entries_survives_a_stalled_scan(world, by_key):
+    worker, keys = await beside_a_stalled_scan(world)
+    call = worker.pages.at_owner(min(worker.views)) if by_key else worker.pages.at(worker.name)
+    assert await on(worker, call) == keys
+
+
+@once
+async def test_a_call_at_all_shares_the_scan_and_finds_every_entry(world, monkeypatch, scanners):
+    pool = await start(world)
+    first, *_, last = by_rank(pool)
+    slow_scans(monkeypatch, 1)
+    scanners.clear()
+    pool.kill(last)
+    await world.until(lambda: scanners, step=0.01)
+    found = await on(first, first.pages.at_all())
+    assert found == {name: keys_of(pool, worker) for name, worker in pool.workers.items()}
+    assert scanners == [first.name]
+
+
+def test_each_member_gets_its_keys_although_the_views_differ():
+    chance, names = random.Random(1), [f"w{number}" for number in range(8)]
+    for _ in range(30):
+        size = chance.randint(0, 8)
+        views = {name: {name, *chance.sample(names, size)} for name in chance.sample(names, 3)}
+        common = set.intersection(*views.values())
+        owners = PossibleOwners([*map(seed_of, views)], [*map(seed_of, common)])
+        for name, view in views.items():
+            owned = [key for key in map(str.encode, KEYS) if Servers(view).owner(key) == name]
+            assert all(seed_of(name) in owners.of(key) for key in owned)
+
+
+# Members that start and stop at the same time.
+
+
+@once
+async def test_a_member_corrects_its_statement_that_it_has_named_all_keys(world, monkeypatch):
+    """The first worker lacks the keys of the second, which learns that after a third has joined."""
+
+    def delayed(loader, member, leaves, complete):
+        if (member, loader._app.local.name) == ("w0", "w1"):
+            late.append(loader)
+        else:
+            on_all_named(loader, member, leaves, complete)
+
+    pool, late, on_all_named = await start(world, 1), [], RowLoader.on_all_named
+    with monkeypatch.context() as patch:
+        patch.setattr(RowLoader, "on_all_named", delayed)
+        patch.setattr(RowLoader, "has_work", lambda _: False)
+        [second] = await pool.add()
+        late[0].missing.clear()
+        await pool.add()
+    second.host.process.context.run(late[0].on_all_named, "w0", False, False)
+    second.host.process.context.run(late[0]._app.notify)
+    await all_loaded(pool, within=2)
+
+
+@gossip.sim.test(seeds=2)
+async def test_the_tasks_of_a_stored_dict_move_at_once_if_several_workers_join(world):
+    world.network(delay=(0.001, 0.01))
+    fleet = Fleet(world, "stored dict", KEYS[:60])
+    await fleet.start(2)
+    began = world.now
+    await fleet.pool.add(4)
+    await fleet.settled()
+    assert world.now < began + 2.5
+    assert not fleet.wrong
+
+
+@pytest.mark.slow
+@story_test()
+async def test_no_entry_stays_unloaded_after_overlapping_changes(world, monkeypatch):
+    async def change(kind, worker):
+        await asyncio.sleep(random.uniform(0, spread))
+        if kind == "add":
+            await pool.add()
+        elif kind == "stop":
+            await pool.stop(worker)
+        else:
+            pool.kill(worker)
+
+    monkeypatch.setattr(scans, "SCAN_ALONE_MEMBERS", 1)
+    pool = await start(world, 4)
+    for _ in range(4):
+        world.network(delay=(0.0005, random.choice([0.001, 0.03])))
+        slow_scans(monkeypatch, random.choice([0.02, 1]))
+        spread = random.choice([0.01, 0.3, 2])
+        ending = random.sample([*pool.workers.values()], random.randint(1, 3))
+        for worker in ending:
+            worker.stopping = True
+        ends = [change(random.choice(["kill", *["stop"] * 4]), each) for each in ending]
+        await asyncio.gather(*ends, *(change("add", None) for _ in ending))
+        await disruptions.recovery(pool)
+        await all_loaded(pool, within=40)

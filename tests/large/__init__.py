@@ -1,0 +1,1 @@
+"""An app of hundreds of real worker processes. See `python -m tests.large --help`."""

@@ -14,8 +14,10 @@ import pytest
 
 import gossip
 from gossip._io import addresses, limits
-from gossip._runtime.join.route_to_pool import RouteToPool
-from tests.support.nodes import QUICK, SECONDS_MAX, node, serf_node
+from gossip._runtime.address.choice import State
+from gossip._runtime.address.route_to_pool import RouteToPool
+from tests.support.nodes import QUICK, SECONDS_MAX, move, node, serf_node
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.sockets
 
@@ -206,14 +208,40 @@ async def test_both_sides_name_a_wrong_address_the_right_one_and_the_setting(
     assert not any("firewall" in line for line in warnings.all)
 
 
+async def hear_source(member, asked: str, source: str, **how) -> bool:
+    """Makes a node ask the host `asked` for its source address, and get this answer."""
+    advertised = member._driver.advertise_address
+    reported = ipaddress.ip_address(source).packed if source else b""
+    advertised._ask_source = AsyncMock(return_value=reported)
+    return await advertised._check_source(gossip.Address(asked, 1), **how)
+
+
 async def test_an_older_release_that_is_asked_for_the_address_does_not_know_it() -> None:
     async with node("a") as a:
-        assert a._driver is not None
-        answer = asyncio.get_running_loop().create_future()
-        answer.set_result(b"")
-        blamed: list[str] = []
-        a._driver.advertise_address._on_source(a.address, lambda: blamed.append("network"), answer)
-        assert blamed == ["network"]
+        assert not await hear_source(a, a.address.host, "")
+
+
+@pytest.mark.parametrize("is_lost", [True, False])
+async def test_a_node_returns_to_a_former_source_only_if_its_address_is_lost(machine, is_lost):
+    first, second = "10.9.0.3", "10.9.0.4"
+    machine.interfaces = [("eth0", first)]
+    async with node("a", bind="0.0.0.0:0", plaintext=True) as a:
+        machine.interfaces = [("eth0", second)]
+        await hear_source(a, "10.9.0.1", second)
+        assert a.address.host == second
+        machine.interfaces = [("eth0", first)] if is_lost else [("eth0", first), ("eth1", second)]
+        await hear_source(a, "10.9.0.1", first)
+        assert a.address.host == (first if is_lost else second)
+
+
+async def test_a_second_wrong_address_is_reported_as_quickly_as_the_first():
+    quick = QUICK | {"leave_timeout": 0.1}
+    async with node("a", **quick) as a, node("b", a, **quick):
+        reports = a._driver.advertise_address.explain_udp_failure = AsyncMock(return_value=True)
+        for host in "127.0.0.8", "127.0.0.9":
+            reports.reset_mock()
+            move(a, host)
+            await until(lambda: reports.called)
 
 
 async def test_a_member_that_is_still_in_the_abandoned_network_casts_no_doubt_on_the_address(
@@ -221,10 +249,8 @@ async def test_a_member_that_is_still_in_the_abandoned_network_casts_no_doubt_on
 ) -> None:
     async with node("a", bind="127.0.0.1:0") as a:
         assert a._driver is not None
-        answer = asyncio.get_running_loop().create_future()
-        answer.set_result(bytes([127, 0, 0, 1]))
-        a._driver.advertise_address.follow_route("127.0.0.7")
-        a._driver.advertise_address._on_source(gossip.Address("127.0.0.2", 1), list, answer)
+        move(a, "127.0.0.7")
+        await hear_source(a, "127.0.0.2", "127.0.0.1")
         assert (a.address.host, a.problems(), warnings.all) == ("127.0.0.7", (), [])
 
 
@@ -237,7 +263,7 @@ async def test_a_node_that_guessed_wrong_blames_only_the_members_that_keep_their
         await a.join(str(moved.address), str(stays.address))
         advertised = a._driver.advertise_address
         monkeypatch.setattr(addresses, "source_towards", lambda _: "192.0.2.7")
-        advertised._tried.add("192.0.2.7")
+        advertised._advertised.add("192.0.2.7")
         before = dataclasses.replace(a.member("moved"), address=gossip.Address("127.0.0.8", 1))
         advertised.report_wrong_address(before, "127.0.0.1")
         advertised.report_wrong_address(a.member("stays"), "127.0.0.9")
@@ -252,7 +278,7 @@ async def test_a_node_that_guessed_wrong_blames_a_member_in_its_new_network_at_o
     async with node("a") as a, node("b") as b:
         assert a._driver is not None
         await a.join(str(b.address))
-        a._driver.advertise_address._tried.add("192.0.2.7")
+        a._driver.advertise_address._advertised.add("192.0.2.7")
         a._driver.advertise_address.report_wrong_address(a.member("b"), "127.0.0.9")
         assert len(warnings.all) == len(a.problems()) == 1
 
@@ -265,12 +291,10 @@ async def test_a_guessed_address_is_blamed_only_if_it_stays_unreached(
     async with node("a", bind="127.0.0.1:0") as a:
         assert a._driver is not None
         advertised, loop = a._driver.advertise_address, asyncio.get_running_loop()
-        advertised.is_automatic = True
-        answer = loop.create_future()
-        answer.set_result(bytes([127, 0, 0, 7]))
-        advertised._on_source(gossip.Address("127.0.0.2", 1), list, answer, may_move=False)
+        advertised.state = State.GUESSED
+        await hear_source(a, "127.0.0.2", "127.0.0.7", is_doubtful=True)
         if outcome == "moves":
-            advertised.follow_route("127.0.0.7")
+            move(a, "127.0.0.7")
         elif outcome == "is reached":
             advertised.confirm()
         is_due = asyncio.Event()
@@ -284,9 +308,7 @@ async def test_the_address_of_a_sidecar_is_not_taken_for_the_source(machine: Mac
     machine.routes = {"0.0.0.0/0": "192.168.1.5"}
     async with node("a", bind="0.0.0.0:0", plaintext=True) as a:
         assert a._driver is not None
-        answer = asyncio.get_running_loop().create_future()
-        answer.set_result(bytes([127, 0, 0, 6]))
-        a._driver.advertise_address._on_source(gossip.Address("192.168.1.6", 1), list, answer)
+        await hear_source(a, "192.168.1.6", "127.0.0.6")
         assert a.address.host == "192.168.1.5"
 
 
@@ -306,9 +328,7 @@ async def test_a_node_behind_a_published_port_ignores_the_source_that_its_own_ma
             (gossip.Address("172.17.0.2", 1), "172.17.0.2"),  # another worker, directly
         ]
         for asked, source in answers:
-            answer = asyncio.get_running_loop().create_future()
-            answer.set_result(ipaddress.ip_address(source).packed)
-            a._driver.advertise_address._on_source(asked, list, answer)
+            await hear_source(a, asked.host, source)
         assert (a.address, a.problems()) == (host, ())
 
 
@@ -334,8 +354,8 @@ async def test_joining_a_local_node_does_not_undo_an_address_that_leads_to_other
             for host in hosts
         ]
         route = RouteToPool(a._driver, a._config, None)
-        route._members_at = AsyncMock(return_value=members)
-        route._is_guess = False  # the test of the guess would send packets
+        route._probe.members_at = AsyncMock(return_value=members)
+        route._decide = AsyncMock()  # the test of the guess would send packets
         advertised.connected(overlay)  # a member dials the port of the crashed predecessor
         await route.ask_local_nodes([gossip.Address(guess, 7946)])
         advertised.connected(guess)
@@ -359,14 +379,14 @@ async def test_a_local_seed_is_not_asked_whether_a_duplicate_address_is_right() 
     async with node("first") as first, node("second") as second:
         assert second._driver is not None
         advertised = second._driver.advertise_address
-        advertised.is_automatic = True
-        asked = []
-        advertised._request_source = lambda seed, _: asked.append(seed)
+        advertised.state = State.GUESSED
+        asked = advertised._ask_source = AsyncMock()
         await second.join(str(first.address))
         own = second.member("second")
         other = dataclasses.replace(own, name="other")
         advertised.handle_event(gossip.MemberJoined(other))
-        assert (asked, second.problems()) == ([], ())
+        await asyncio.sleep(0)
+        assert (asked.called, second.problems()) == (False, ())
         advertised.handle_event(gossip.MemberJoined(other))  # the duplicate has not gone away
         assert ["the same address" in each.text for each in second.problems()] == [True]
 
@@ -384,10 +404,11 @@ async def test_a_seed_at_another_interface_of_this_machine_is_not_asked_for_the_
         assert a._driver is not None
         advertised = a._driver.advertise_address
         asked = []
-        advertised._request_source = lambda other, _: asked.append(other.host)
+        advertised._ask_source = AsyncMock(side_effect=lambda other: asked.append(other.host))
         advertised.after_join(gossip.Address(seed, 7946))
         duplicate = dataclasses.replace(a.member("a"), name="other")
         advertised.handle_event(gossip.MemberJoined(duplicate))
+        await asyncio.sleep(0)
         assert asked == ([seed] if is_asked else [])
 
 
@@ -424,7 +445,7 @@ async def test_a_node_that_moves_is_soon_known_at_its_new_address(
         await asyncio.gather(*(each.wait_for(3) for each in (a, b, c)))
         seen = [each.events(gossip.MemberJoined, gossip.MemberUpdated) for each in (b, c)]
         assert a._driver is not None
-        a._driver.advertise_address._move("127.0.0.7", introduced=True)
+        move(a, "127.0.0.7")
         for events in seen:
             async for event in events:
                 if getattr(event, "member", b.local_member).address == a.address:

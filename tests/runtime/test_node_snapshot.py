@@ -16,7 +16,7 @@ import gossip
 from gossip._io import files
 from gossip._serf import snapshot
 from gossip._serf.snapshot import replay
-from tests.support.nodes import QUICK, SECONDS_MAX, next_of, serf_node
+from tests.support.nodes import QUICK, SECONDS_MAX, move, next_of, serf_node
 from tests.support.processes import running
 from tests.support.waiting import until
 
@@ -34,7 +34,7 @@ async def test_the_snapshot_has_the_present_address_of_a_member_that_moved(tmp_p
         b = await serf_node("b", a, snapshot_path=path).start()
         events = b.events(gossip.MemberUpdated)
         assert a._driver is not None
-        a._driver.advertise_address._move("127.0.0.7", introduced=True)
+        move(a, "127.0.0.7")
         await next_of(events, gossip.MemberUpdated, member="a")
         await b.close()
         assert replay(path.read_bytes(), rejoin_after_leave=False).alive["a"] == a.address

@@ -3,7 +3,7 @@
 import pytest
 
 import gossip
-from gossip._runtime.diagnostics.reachability import Reachability
+from gossip._runtime.address.reachability import Reachability
 from tests.support import wire
 from tests.support.nodes import node, stranger
 from tests.support.waiting import until

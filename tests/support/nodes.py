@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 
 import gossip
 from gossip._core import encode_message
+from gossip._runtime.address.choice import Observation, State
 from gossip.config import DriverChoice, Tuning
 
 E = TypeVar("E", bound=gossip.Event)
@@ -114,3 +115,10 @@ def stranger() -> Iterator[socket.socket]:
         bare.bind(("127.0.0.1", 0))
         bare.setblocking(False)
         yield bare
+
+
+def move(member: gossip.Memberlist, host: str) -> None:
+    """Changes a node's advertised address, as if it were automatic and a member had missed it."""
+    advertised = member._driver.advertise_address
+    advertised.state = State.GUESSED
+    advertised.observe(Observation.MISSED, host)

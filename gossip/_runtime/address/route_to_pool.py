@@ -10,21 +10,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import Any
 
 from gossip._io import addresses, limits
-from gossip._io.timeouts import stall_tolerant_timeout, wait_at_most
-from gossip._runtime.diagnostics.path_probe import PATHS_PROBED, PathProbe, is_live
-from gossip._runtime.diagnostics.remote_probe import NO_RESPONSE
+from gossip._io.timeouts import wait_at_most
+from gossip._runtime.address.choice import Action, Observation
+from gossip._runtime.address.first_choice import FirstChoice
+from gossip._runtime.address.probes import PATHS_PROBED, PathProbe, is_live
 from gossip._runtime.drivers.asyncio_driver import Driver
 from gossip._runtime.join.joiner import Joiner
 from gossip.config import Config
-from gossip.errors import RequestError
-from gossip.events import Event, MemberJoined, MemberUpdated
+from gossip.events import Event, MemberFailed, MemberJoined, MemberLeft, MemberUpdated
 from gossip.members import Address, Member, Status
 
-_ANSWER_SECONDS = 0.5  # how long another machine has to answer a test ping
 # How long to wait for the ack that shows that the pool can reach the guessed address. It is short
 # because in an overlay network that ack seldom comes, so most starts wait for the whole time.
 _ROUTE_BACK_SECONDS = 0.25
@@ -45,7 +44,8 @@ class RouteToPool:
         self._joiner = joiner
         self._driver, self._probe = driver, PathProbe(driver, config)
         self._interval = config.probe_interval
-        self._is_guess = True
+        self._observe = driver.advertise_address.observe
+        self._first_choice = FirstChoice(driver, self._probe, config.probe_interval)
         self._deciding = asyncio.Lock()
         self._unmoved: dict[str, Address] = {}  # members that are still at a wrong address
         self._unchecked: dict[str, Member] = {}  # by host
@@ -56,18 +56,18 @@ class RouteToPool:
     async def ask_local_nodes(self, nodes: Sequence[Address]) -> None:
         """Chooses the address from the member lists of the local nodes. Call this before joining
         them, because they would spread a wrong address to the whole pool."""
-        for members in await asyncio.gather(*map(self._members_at, nodes[:PATHS_PROBED])):
+        for members in await asyncio.gather(*map(self._probe.members_at, nodes[:PATHS_PROBED])):
             await self._decide(members, None)
             # After a restart, other machines still dial this port, and such a connection may have
             # corrected the address first. The connection to a local node must not undo that.
             if _sources_towards_other_machines(members) == {self._driver.address.host}:
-                self._driver.advertise_address.keep_correction()
+                self._observe(Observation.SAME_ROUTE)
 
     @asynccontextmanager
     async def dialing(self, seed: Address) -> AsyncIterator[None]:
         """Wraps the push/pull with a seed, and first chooses the address if the route to the seed
         uses a local address other than the advertised one."""
-        if self._casts_doubt(seed) and (members := await self._members_at(seed)):
+        if self._casts_doubt(seed) and (members := await self._probe.members_at(seed)):
             await self._decide(members, seed)
         yield
         if self._casts_doubt(seed):  # still undecided: the seed's member list came too late
@@ -93,14 +93,9 @@ class RouteToPool:
         member = self._driver.layer.member(name)
         return member is None or member.address == self._unmoved[name]
 
-    def _casts_doubt(self, seed: Address) -> bool:
-        return self._is_guess and self._other_source(seed) is not None
-
-    async def _members_at(self, address: Address) -> list[Member]:
-        with suppress(RequestError, TimeoutError):
-            async with stall_tolerant_timeout(limits.LOCAL_JOIN_SECONDS):
-                return await self._probe.members_at(address)
-        return []
+    def _casts_doubt(self, target: Address) -> bool:
+        has_other_route = self._probe.other_source(target) is not None
+        return has_other_route and self._observe(Observation.OTHER_ROUTE) is Action.TEST
 
     async def _decide(self, members: Sequence[Member], seed: Address | None) -> None:
         """Keeps the advertised address if a member on another machine answers in the same network,
@@ -109,26 +104,46 @@ class RouteToPool:
         async with self._deciding:
             others = [each for each in members if is_live(each) and each.name != self._driver.name]
             targets = [seed] if seed else (each.address for each in others)
-            target = next(filter(self._other_source, targets), None)
-            if not self._is_guess or target is None:
+            target = next(filter(self._casts_doubt, targets), None)
+            if target is None:
                 return
             current = self._driver.address.host
             beside = [it for it in others if addresses.source_towards(it.address) == current]
-            tests = [*map(self._answers, self._probe.sample(beside))]
+            tests = [*map(self._probe.answers, self._probe.sample(beside))]
             # Skip the test of the route back if a node that is still alone dials a seed: it takes
             # the local address of that connection anyway; see `AdvertiseAddress.connected`.
             if seed is None or self._driver.size() > 1:
                 tests.append(self._probe.has_route_back(target, current, _ROUTE_BACK_SECONDS))
             works = any(await asyncio.gather(*tests))
-            self._is_guess = False
-            if not works and (source := self._other_source(target)):
+            source = None if works else self._probe.other_source(target)
+            if source is None:
+                self._observe(Observation.REACHED)
+            else:
                 self._unmoved = {each.name: each.address for each in beside if seed}
                 self._move(source, target)
 
     def _move(self, source: str, peer: Address) -> None:
-        self._driver.advertise_address.follow_route(source)
-        if self._driver.size() > 1:
-            self._driver.tasks.start(self._join_again(peer))
+        driver = self._driver
+        before = driver.address.host
+        if self._observe(Observation.MISSED, source) is not Action.MOVE:
+            return
+        self._first_choice.missed_by.add(peer.host)
+        if not self._first_choice.host:
+            self._first_choice.host = before
+            driver.tasks.start(self._return_to_first_choice())
+        if driver.size() > 1:
+            driver.tasks.start(self._join_again(peer))
+
+    async def _return_to_first_choice(self) -> None:
+        self._driver.core.want_all()  # `wants` has changed
+        peer = await self._first_choice.wait_until_it_works()
+        action = self._observe(Observation.FIRST_CHOICE_WORKS, self._first_choice.host)
+        self._first_choice.host = ""
+        if action is Action.MOVE:
+            await self._join_again(peer)
+            # NAT can let a test ping pass although the member has no route to the address.
+            for member in filter(is_live, self._driver.layer.members()):
+                self._check_soon(member)
 
     async def _join_again(self, peer: Address) -> None:
         """Joins `peer` again after a change of address. Messages that the pool sent to the old
@@ -140,20 +155,13 @@ class RouteToPool:
         if own is not None and own.status == Status.ALIVE:
             await self._joiner.attempt([str(peer)], None)
 
-    async def _answers(self, member: Member) -> bool:
-        """Whether the member is reachable: it answers a TCP ping, or at least accepts the
-        connection."""
-        error = await self._probe.tcp_error(member.address, member.name, _ANSWER_SECONDS)
-        return not error or error.startswith(NO_RESPONSE)
-
-    def _other_source(self, address: Address) -> str | None:
-        """The local IP address that leads to `address`. None if `address` is on this machine, or if
-        the node already advertises that local address or cannot use it."""
-        source = addresses.source_towards(address)
-        is_remote = source != address.host
-        return source if is_remote and self._driver.advertise_address.may_take(source) else None
-
     # After it has joined.
+
+    def _check_soon(self, member: Member) -> None:
+        if self._probe.other_source(member.address):
+            self._unchecked[member.address.host] = member
+            if self._checking is None or self._checking.done():
+                self._checking = self._driver.tasks.start(self._check_members())
 
     async def _check_members(self) -> None:
         while self._unchecked:
@@ -171,37 +179,32 @@ class RouteToPool:
             await asyncio.sleep(self._interval)
         else:
             return
-        source = self._other_source(member.address)
-        if source and not await self._would_lose_members(source):
-            self._is_guess = False
+        source = self._probe.other_source(member.address)
+        if source and not await self._probe.would_lose_members(source):
             self._move(source, member.address)
         self._driver.push_pull(member.address)  # gossip may not reach this member yet
-
-    async def _would_lose_members(self, host: str) -> bool:
-        """Whether advertising `host` would cut off a machine that can reach the current address."""
-        probe, sources = self._probe, (self._driver.address.host, host)
-        live = filter(is_live, self._driver.layer.members())
-        others = probe.sample(it for it in live if addresses.source_towards(it.address) != host)
-
-        async def is_lost(address: Address) -> bool:
-            pings = (probe.has_route_back(address, each, _ANSWER_SECONDS) for each in sources)
-            before, after = await asyncio.gather(*pings)
-            return before and not after
-
-        return any(await asyncio.gather(*(is_lost(each.address) for each in others)))
 
     # The `Listener` interface.
 
     def wants(self, kind: type[Any]) -> bool:
+        if kind in (MemberLeft, MemberFailed):
+            return bool(self._first_choice.host)
         return kind in (MemberJoined, MemberUpdated)  # an update may be a new address
 
     def publish(self, event: Event) -> None:
+        first_choice = self._first_choice
+        if isinstance(event, MemberJoined | MemberUpdated | MemberLeft | MemberFailed):
+            first_choice.members_changed.set()
         if not isinstance(event, MemberJoined | MemberUpdated):
             return
-        if self._other_source(event.member.address):
-            self._unchecked[event.member.address.host] = event.member
-            if self._checking is None or self._checking.done():
-                self._checking = self._driver.tasks.start(self._check_members())
+        member = event.member
+        source = addresses.source_towards(member.address)
+        if source == member.address.host:  # on this machine
+            return
+        if source == (first_choice.host or self._driver.address.host):
+            first_choice.remember(member)
+        if source != self._driver.address.host:
+            self._check_soon(member)
 
     def lose(self, count: int) -> None:
         pass

@@ -228,6 +228,15 @@ async def test_only_the_calls_of_others_keep_an_entry_from_expiring(world, store
     assert not store or [key for key, _ in stored()] == ["used"]
 
 
+@story
+async def test_an_expired_entry_is_deleted_within_an_eighth_of_its_lifetime(world):
+    pool, log = pool_of_rooms(world, None, expire_after=80)
+    [worker] = await pool.add()
+    await worker.count("idle")
+    await world.until(lambda: log and log[-1][0] == "end", within=120, step=0.5)
+    await world.until(lambda: not worker.rooms, within=10.5, step=0.5)
+
+
 @pytest.mark.parametrize("task_first", [False, True])
 def test_the_dict_of_a_function_with_failover_is_refused(task_first):
     app, entries = gossip.App("site"), {}

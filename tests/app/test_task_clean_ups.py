@@ -9,6 +9,7 @@ import pytest
 import gossip.sim
 from gossip._app.execution.wrappers import in_own_context
 from gossip._app.tasks.clean_up import swallowing_tasks
+from gossip._app.tasks.keys import Keys
 from tests.app.fleet import DEVICES, forever, pool_with, problems, stats
 from tests.app.pool import Pool, on
 
@@ -245,6 +246,14 @@ async def test_a_task_that_is_not_cancelled_again_is_stuck(world, body, cancel_a
     for seconds in 2.2, 60:
         await asyncio.sleep(seconds)
         assert [code for code, _ in problems(old)] == ["task-stuck"]
+
+
+@story
+async def test_a_task_is_not_cancelled_again_while_it_saves_its_entry(world, monkeypatch):
+    monkeypatch.setattr(Keys, "use", lambda keys, key: connection(partial(asyncio.sleep, 15)))
+    old = await start_moving(world, swallow_one)
+    await asyncio.sleep(14)
+    assert stats(old)["stopping"]
 
 
 @story

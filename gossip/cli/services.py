@@ -2,30 +2,46 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import click
 
+from gossip._admin.service_list import list_services
 from gossip._util.text import counted, one_line
 from gossip.cli import _options
+from gossip.cli._agentless_fallback import LocalPool, call_agent_or_node
 from gossip.cli._output import Output, output
-from gossip.cli._rpc_client import call_agent
+from gossip.cli._remote_catalog import catalog_at
+from gossip.cli._seed_options import run_on_seed
 
 
 @click.command("services")
 @click.argument("name", required=False, default="")
+@click.option(
+    "--seed",
+    metavar="HOST[:PORT]",
+    help="Without an agent: ask the node at this address, without joining its pool.",
+)
+@_options.key_file
+@_options.label
 @_options.rpc
 @output
-def command(rpc: _options.Rpc, out: Output, name: str) -> None:
+def command(
+    rpc: _options.Rpc, out: Output, name: str, seed: str | None, key_file: str | None, label: str
+) -> None:
     """List the services of the pool, or the instances of one; exit 1 if NAME does not exist.
 
     \b
       gossip services
       gossip services web
+
+    Without an agent, a node of this machine is asked. --key-file and --label apply to that node,
+    and to --seed.
     """
-    found = call_agent(rpc, lambda client: client.ask("services", name=name))["services"]
+    found = _ask(rpc, name, seed, key_file, label)["services"]
     if out.as_json:
         out.json({"services": found})
     elif name and found:
@@ -47,6 +63,18 @@ def command(rpc: _options.Rpc, out: Output, name: str) -> None:
         raise click.ClickException(f"there is no service {name!r} in this pool")
     if not name:
         out.summary(counted(len({each["service"] for each in found}), "service"))
+
+
+def _ask(rpc: _options.Rpc, name: str, seed: str | None, key_file: str | None, label: str) -> Any:
+    if seed is not None:
+        _, catalog = run_on_seed(seed, key_file, label, catalog_at)
+        return list_services(catalog, name)
+    result = call_agent_or_node(rpc, lambda it: it.ask("services", name=name), key_file, label)
+    if not isinstance(result, LocalPool):
+        return result
+    assert result.address is not None
+    catalog = asyncio.run(catalog_at(result.address, result.keys, result.label))
+    return list_services(catalog, name)
 
 
 def summarize(found: Sequence[Mapping[str, Any]]) -> list[tuple[str, str, str]]:

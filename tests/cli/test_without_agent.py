@@ -1,15 +1,19 @@
-"""`members`, `why`, `doctor` and `top` beside a pool of programs, where no agent runs."""
+"""The commands that work beside a pool of programs, where no agent runs."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 import socket
+from contextlib import suppress
+from itertools import combinations
 
 import pytest
 from click.testing import CliRunner
 
 import gossip
+from gossip._runtime.diagnostics import records_request
+from gossip.catalog import Services
 from gossip.cli import _agentless_fallback, _worker_findings
 from gossip.cli._agentless_fallback import LocalPool
 from gossip.cli._options import Rpc
@@ -214,3 +218,34 @@ async def test_the_firewall_rule_of_doctor_opens_the_whole_range(monkeypatch):
     monkeypatch.setattr("gossip.cli.doctor.seed.tcp_ping", no_answer)
     async with serf_node("a", bind=ports):
         assert "tcp dport 7946-7977 accept" in (await run("doctor")).stdout
+
+
+async def test_services_are_listed_although_the_local_node_has_no_state(bind):
+    async with (
+        serf_node("a", bind=bind) as a,
+        serf_node("b", a, state=True) as b,
+        Services(b) as services,
+    ):
+        await a.wait_for(2)
+        await services.register("web", port=80, tags=["v2"])
+        await services.register("db", port=5432)
+        await services.maintain("db", reason="a new disk")
+        rows = [line.split() for line in (await run("services")).stdout.splitlines()]
+        assert rows[-2:] == [["db", "0/1"], ["web", "1/1", "v2"]]
+        assert "a new disk" in (await run("services", "db", "--seed", str(b.address))).stdout
+        assert (await run("services", "wbe")).exit_code == 1
+
+
+async def test_services_fails_with_the_reason_if_no_node_has_state(bind):
+    async with serf_node("a", bind=bind):
+        done = await run("services")
+    assert (done.exit_code, "it has no replicated state" in done.stderr) == (1, True)
+
+
+def test_a_damaged_response_with_records_raises_only_value_errors():
+    whole = b'\xf9{"members":[["a","127.0.0.1:1","alive",0,0]],"records":[["a","key","e30="]]}'
+    assert records_request.decode_response(whole).records[0].value == b"{}"
+    for start, end in combinations(range(len(whole) + 1), 2):
+        for filler in b"", b"1", b"null", b"[]", b"{}":
+            with suppress(ValueError):
+                records_request.decode_response(whole[:start] + filler + whole[end:])

@@ -36,8 +36,11 @@ class DeferredFailures:
     def __init__(self, node: gossip.Node, apply: Callable[[Catalog, gossip.Event], None]) -> None:
         self._node, self._apply = node, apply
         self.by_name: dict[str, _DeferredFailure] = {}
+        self.listeners: list[Callable[[gossip.Event], None]] = []  # get each event without delay
 
     def handle_event(self, catalog: Catalog, event: gossip.Event) -> None:
+        for listener in self.listeners:
+            listener(event)
         if isinstance(event, gossip.IsolationEnded):
             for failure in list(self.by_name.values()):
                 self._await_rejoin(catalog, failure.event)

@@ -22,12 +22,14 @@ def _watch() -> SocketWatch:
 
 
 class _Reader(io.RawIOBase):
-    """The raw stream of one response. The request counts towards its endpoint's load until this
-    stream is closed."""
+    """The raw stream of one response. It tells the attempt how the body has ended."""
+
+    ends_at_eof = True  # the body has neither a length nor chunks
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket, self._timeout, self._watch = sock, sock.gettimeout(), _watch()
         self._file = sock.makefile("rb", 0)  # keeps the socket open until this reader is closed
+        self._watch.reading = sock
 
     def makefile(self, mode: str) -> io.BufferedReader:
         """Lets this reader stand in for a socket: `HTTPResponse` calls no other socket method."""
@@ -43,11 +45,19 @@ class _Reader(io.RawIOBase):
         sock = self._socket
         if current_watch.get() is self._watch:
             return self._watch.call(sock, sock.recv_into, buffer, self._timeout)
-        sock.settimeout(self._timeout)
-        return sock.recv_into(buffer)
+        try:
+            sock.settimeout(self._timeout)
+            size = sock.recv_into(buffer)
+        except OSError:
+            self._watch.attempt.close_body(is_broken=True)
+            raise
+        if not size and not self.ends_at_eof:
+            self._watch.attempt.close_body(is_broken=True)
+        return size
 
     def close(self) -> None:
-        self._watch.attempt._release()
+        self._watch.reading = None
+        self._watch.attempt.close_body()
         self._file.close()
         super().close()
 
@@ -55,7 +65,12 @@ class _Reader(io.RawIOBase):
 class _Response(http.client.HTTPResponse):
     def __init__(self, sock: socket.socket, *args: Any, **kwargs: Any) -> None:
         reader: Any = _Reader(sock)
+        self._reader = reader
         super().__init__(reader, *args, **kwargs)
+
+    def begin(self) -> None:
+        super().begin()
+        self._reader.ends_at_eof = self.length is None and not self.chunked
 
 
 class _Connection(HTTPConnection):
@@ -74,7 +89,7 @@ class _Connection(HTTPConnection):
     ) -> None:
         super().putrequest(method, url, True, skip_accept_encoding)
         if not skip_host:
-            self.putheader("Host", _watch().attempt._service.name)
+            self.putheader("Host", _watch().attempt.service.query.name)
 
     def send(self, data: Any) -> None:
         if self.sock is None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import httpcore2
 import httpx2
 
-from gossip.contrib._httpx_transports import AsyncRouting, Library, SyncRouting
+from gossip.contrib._httpcore_router import Library
+from gossip.contrib._httpx_transports import AsyncRouting, SyncRouting
 
 __all__ = ["AsyncTransport", "Transport"]
 

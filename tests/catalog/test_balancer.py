@@ -187,6 +187,75 @@ async def test_bad_arguments_are_refused(world):
         for patience in 0, -1, float("nan"), "1", True:
             with pytest.raises(gossip.ArgumentError, match="patience must be"):
                 Balancer(services, patience=patience)
-        for options in {"key": 1}, {"repeat": "no"}:
+        for options in {"key": 1}, {"repeat": "no"}, {"tag": ["v2"]}:
             with pytest.raises(gossip.WrongTypeError):
                 await call(balancer, **options)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_success_resets_the_errors_that_would_move_a_key(world):
+    async with balanced(world, 1, 2, 3) as (_, balancer):
+        owner = await call(balancer, key="a")
+        for _ in range(3):
+            assert await call(balancer, key="a", failing=[owner]) == owner
+            assert await call(balancer, key="a") == owner
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_key_returns_five_seconds_after_the_last_error(world):
+    async with balanced(world, 1, 2, 3) as (_, balancer):
+        [owner] = {await call(balancer, key="a", failing=[1, 2, 3]) for _ in range(2)}
+        await asyncio.sleep(4.9)
+        assert await call(balancer, key="a") != owner
+        await asyncio.sleep(0.2)
+        assert await call(balancer, key="a") == owner
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_instance_is_compared_with_two_others(world):
+    """So the only idle instance of six gets half of the requests."""
+    async with balanced(world, 1, 2, 3, 4, 5) as (services, balancer):
+        with ExitStack() as stack:
+            for _ in range(30):
+                begin(stack, balancer)
+            await services.register("web", id="6", port=6)
+            ports = [next(balancer.attempts("web")).address.port for _ in range(1000)]
+        assert ports.count(6) == pytest.approx(500, abs=60)
+
+
+def retries(services, count, *, sent=True):
+    """Returns the retries of `count` failing requests, each of which has a new balancer."""
+    found = 0
+    for _ in range(count):
+        for attempt in Balancer(services).attempts("web", repeat=True):
+            with attempt:
+                found += attempt.failed(sent=sent)
+    return found
+
+
+@gossip.sim.test(seeds=1)
+async def test_all_balancers_share_a_budget_of_20_retries_and_a_fifth_of_the_requests(world):
+    async with balanced(world, 1, 2, 3) as (services, balancer):
+        await shares(balancer, 50)  # saves up nothing beyond the 20
+        assert retries(services, 13) == 20 + 2
+        assert retries(services, 500) == 100
+        assert retries(services, 10, sent=False) == 20
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_new_balancer_avoids_an_instance_that_has_failed_another(world):
+    async with balanced(world, 1, 2, 3) as (services, _):
+        ports = [await call(Balancer(services), failing=[1]) for _ in range(50)]
+        assert ports.count(1) == 1
+
+
+@gossip.sim.test(seeds=1)
+async def test_errors_stop_counting_after_about_half_a_minute(world):
+    async with balanced(world, 1) as (services, balancer):
+        await shares(balancer, 100, failing=[1])
+        await services.register("web", id="2", port=2)
+        await shares(balancer, 20, failing=[1])
+        await asyncio.sleep(20)
+        assert 1 not in await shares(balancer, 20)
+        await asyncio.sleep(15)
+        assert (await shares(balancer, 50))[1] > 0.3

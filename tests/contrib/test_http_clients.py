@@ -1,16 +1,16 @@
 """The HTTP adapters over real sockets: what works with the plain client works by service name."""
 
 import asyncio
+import gc
 import multiprocessing
 import os
 import socket
 import ssl
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager
+from contextlib import aclosing
 from functools import cache, partial
 from itertools import cycle
 
 import pytest
-from aiohttp import web
 
 import gossip
 from gossip.catalog import blocking
@@ -20,6 +20,7 @@ from tests.support import catalog_nodes
 from tests.support.certificates import certificate
 from tests.support.nodes import SLOW_ENOUGH, blocking_node
 from tests.support.routed_clients import ASYNC, BLOCKING, CLIENTS
+from tests.support.routed_servers import Site, site_and_client
 from tests.support.waiting import fault_lasts, repeat, until
 
 pytestmark = pytest.mark.sockets(runs=1)
@@ -27,66 +28,6 @@ each_client = pytest.mark.parametrize("kind", CLIENTS)
 
 REPEAT, NO_REPEAT = {"Gossip-Repeat": "true"}, {"Gossip-Repeat": "false"}
 LARGE = 16 << 20  # more than the buffers of a connection hold
-
-
-class Site:
-    """Instances of `web`, and the requests that they got."""
-
-    def __init__(self, services):
-        self.services, self.proceed = services, asyncio.Event()
-        self.seen, self.ports, self.connections = [], [], []
-
-    async def handle(self, request):
-        self.seen.append(request)
-        self.ports.append(request.transport.get_extra_info("sockname")[1])
-        self.connections.append(request.transport)
-        match request.path:
-            case "/stream":
-                await (response := web.StreamResponse()).prepare(request)
-                await response.write(b"first")
-                await self.proceed.wait()
-                await response.write(b"second")
-                return response
-            case "/relative" | "/absolute":
-                await request.read()
-                root = f"http://{request.host}" if request.path == "/absolute" else ""
-                response = web.Response(status=307, headers={"Location": f"{root}/end"})
-                response.set_cookie("from", request.path[1:])
-                return response
-            case "/hang":
-                await self.proceed.wait()
-            case _ if request.path == f"/hang/{self.ports[-1]}":
-                await self.proceed.wait()
-            case "/first-503" if len(self.seen) == 1:
-                return web.Response(status=503)
-            case "/reset":
-                request.transport.abort()
-                return web.Response()
-        size = sum([len(chunk) async for chunk in request.content.iter_any()])
-        return web.Response(text=f"{size} bytes")
-
-    @asynccontextmanager
-    async def instance(self, host="127.0.0.1", tls=None):
-        runner = web.ServerRunner(web.Server(self.handle, handler_cancellation=True))
-        await runner.setup()
-        try:
-            await web.TCPSite(runner, host, 0, ssl_context=tls).start()
-            port = runner.addresses[0][1]
-            await self.services.register("web", id=str(port), address=host, port=port)
-            yield
-        finally:
-            self.proceed.set()
-            await runner.cleanup()
-
-
-@asynccontextmanager
-async def site_and_client(kind, instances=2, host="127.0.0.1", tls=None, **options):
-    async with catalog_nodes.services("a") as services, AsyncExitStack() as stack:
-        site = Site(services)
-        for _ in range(instances):
-            await stack.enter_async_context(site.instance(host, tls))
-        async with aclosing(CLIENTS[kind](services, **options)) as client:
-            yield site, client
 
 
 @pytest.fixture(autouse=True)
@@ -110,8 +51,9 @@ def load(monkeypatch):
 async def test_the_server_sees_the_name_of_the_service_and_no_option(kind, host):
     async with site_and_client(kind, host=host) as (site, client):
         url = "http://web/a%2Fb?c=d%26e"
+        options = {"Gossip-Key": "a", "Gossip-Tag": "v2", **REPEAT}
         for _ in range(5):
-            reply = await client.request("GET", url, headers={"Gossip-Key": "a", **REPEAT})
+            reply = await client.request("GET", url, headers=options)
         assert reply == (200, "0 bytes", url)
         assert (site.seen[0].host, site.seen[0].raw_path) == ("web", "/a%2Fb?c=d%26e")
         assert [name for name in site.seen[0].headers if "gossip" in name.lower()] == []
@@ -261,7 +203,8 @@ async def test_the_read_timeout_of_the_caller_ends_the_request(kind, load):
 
 @pytest.mark.slow
 @each_client
-async def test_a_post_ends_when_the_member_has_failed(kind):
+async def test_a_post_ends_when_the_member_has_failed(kind, monkeypatch):
+    monkeypatch.setattr("gossip.catalog.routing.failed_members.RESTART_SECONDS", 0.1)
     async with (
         catalog_nodes.services("a", **SLOW_ENOUGH) as ours,
         catalog_nodes.services("b", ours.node, **SLOW_ENOUGH) as theirs,
@@ -293,6 +236,8 @@ async def test_bad_input_is_refused_with_the_reason(kind):
     async with site_and_client(kind) as (site, client):
         with pytest.raises(client.unavailable, match="has registered a service 'wbe'"):
             await client.request("GET", "http://wbe/")
+        with pytest.raises(client.unavailable, match="with the tag 'v3'"):
+            await client.request("GET", "http://web/", headers={"Gossip-Tag": "v3"})
         with pytest.raises(client.bad_url, match="write web, not web:8000"):
             await client.request("GET", "http://web:8000/")
         with pytest.raises(client.bad_url, match="If that is an ordinary host"):
@@ -380,3 +325,10 @@ async def test_a_forked_child_uses_the_client_with_its_own_node_and_connections(
             assert await asyncio.to_thread(request_in_parent_and_child) == 0
         before, in_child, after = site.connections
         assert before is after is not in_child
+
+
+async def test_a_response_that_is_never_closed_is_load_only_until_it_is_collected(load):
+    async with site_and_client("httpx") as (_, client):
+        await client.client.send(client.client.build_request("GET", "http://web/"), stream=True)
+        gc.collect()
+        assert load() == 0

@@ -1,87 +1,17 @@
 """When the HTTP adapters repeat a request, with real members and clients in virtual time."""
 
 import asyncio
-from collections import defaultdict
-from contextlib import aclosing, asynccontextmanager, suppress
 from functools import partial
-from typing import NamedTuple
 
 import pytest
 
 import gossip
 import gossip.sim
-from gossip.catalog import Services
-from tests.support.routed_clients import ASYNC
+from tests.contrib.routed_site import site_of
 
 each_client = pytest.mark.parametrize("kind", ["httpx", "aiohttp"])
 
 REPEAT = {"Gossip-Repeat": "true"}
-
-
-class Outcome(NamedTuple):
-    result: object  # a status or an exception
-    runs: int
-    seconds: float
-
-
-class Site:
-    """A caller, and instances of `web`. Their paths are /sleep/2, /status/503 and /reset/0."""
-
-    def __init__(self, world):
-        self.world, self.hosts, self.seen = world, {}, []
-        self.stops = defaultdict(asyncio.Event)  # each makes an instance deregister
-
-    async def call(self, name):
-        async with gossip.Node(name, state=True) as node, Services(node) as self.services:
-            await asyncio.Event().wait()
-
-    async def serve(self, name):
-        async def respond(reader, writer):
-            with suppress(asyncio.IncompleteReadError, ConnectionError):
-                head = await reader.readuntil(b"\r\n\r\n")
-                _, action, number = head.split()[1].decode().split("/")
-                self.seen.append(name)
-                await asyncio.sleep(float(number) if action == "sleep" else 0.01)
-                status = number if action == "status" else 200
-                if action != "reset":
-                    writer.write(f"HTTP/1.1 {status} X\r\nConnection: close\r\n\r\n{name}".encode())
-            writer.close()
-
-        async with (
-            gossip.Node(name, seeds=["caller"], state=True) as node,
-            Services(node) as services,
-            await asyncio.start_server(respond, "0.0.0.0", 80),
-        ):
-            await services.register("web", port=80)
-            await self.stops[name].wait()
-            await services.deregister("web")
-            await asyncio.Event().wait()
-
-    async def send(self, method, path, fault=None, **options):
-        """Sends a request. `fault` hits the first host that gets it."""
-        self.seen.clear()
-        start = self.world.now
-        task = asyncio.ensure_future(self.client.request(method, f"http://web{path}", **options))
-        if fault is not None:
-            await self.world.until(lambda: self.seen)
-            fault(self.hosts[self.seen[0]])
-        [result] = await asyncio.gather(task, return_exceptions=True)
-        result = result if isinstance(result, Exception) else result.status
-        return Outcome(result, len(self.seen), self.world.now - start)
-
-    def counters(self):
-        return self.services.node.stats().services["web"]
-
-
-@asynccontextmanager
-async def site_of(world, kind, instances=4, **options):
-    site = Site(world)
-    await world.run(site.call, "caller")
-    for number in range(instances):
-        site.hosts[f"web-{number}"] = await world.run(site.serve, f"web-{number}")
-    await asyncio.sleep(10)
-    async with aclosing(ASYNC[kind](site.services, **options)) as site.client:
-        yield site
 
 
 @each_client
@@ -231,3 +161,55 @@ async def test_requests_that_wait_for_the_connector_do_not_keep_one_at_a_dead_ma
         outcomes = await asyncio.gather(post(), post())
         assert [each.result for each in outcomes] == [200, 200]
         assert max(each.seconds for each in outcomes) < 1.1
+
+
+@each_client
+@gossip.sim.test(seeds=1)
+async def test_a_request_with_a_tag_stays_among_the_instances_with_that_tag(world, kind):
+    async with site_of(world, kind) as site:
+        for tag in site.hosts:
+            await site.send("GET", "/status/503", headers={"Gossip-Tag": tag})
+            assert site.seen == [tag]
+        assert (await site.send("GET", "/status/503", headers={"Gossip-Tag": ""})).runs == 3
+        error, *_ = await site.send("GET", "/sleep/0", headers={"Gossip-Tag": "v9"})
+        assert "no instance of service 'web' with the tag 'v9'" in str(error)
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_instance_that_alone_answers_404_is_avoided(world):
+    async with site_of(world, "aiohttp", instances=3) as site:
+        site.paths["web-0"] = "/status/404"
+        statuses = [(await site.send("GET", "/status/200")).result for _ in range(40)]
+        assert 1 <= statuses.count(404) <= 4
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_callers_own_4xx_move_no_key_and_are_no_problem(world):
+    async with site_of(world, "aiohttp") as site:
+        seen = set()
+        for status in [404, 401] * 8:
+            await site.send("GET", f"/status/{status}", headers={"Gossip-Key": "a"})
+            seen.update(site.seen)
+            await asyncio.sleep(1)
+        assert (len(seen), site.services.node.problems()) == (1, ())
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_instance_that_has_deregistered_keeps_its_request_through_silence(world):
+    async with site_of(world, "aiohttp") as site:
+        request = asyncio.ensure_future(site.send("GET", "/sleep/9"))
+        await world.until(lambda: site.seen)
+        site.stops[site.seen[0]].set()
+        await asyncio.sleep(2)
+        world.stall(site.hosts[site.seen[0]], 3)
+        assert (await request)[:2] == (200, 1)
+
+
+@each_client
+@gossip.sim.test(seeds=1)
+async def test_the_last_attempt_has_the_callers_own_connect_timeout(world, kind):
+    async with site_of(world, kind, instances=1) as site:
+        world.partition(world.hosts[:1], site.hosts.values())
+        asyncio.get_running_loop().call_later(0.5, world.heal)
+        result, _, seconds = await site.send("GET", "/sleep/0")
+        assert (result, seconds > 0.5) == (200, True)

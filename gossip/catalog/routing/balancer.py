@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 import gossip
 from gossip.catalog.routing.attempt import Attempt, Request
 from gossip.catalog.routing.routes import Routes
-from gossip.catalog.routing.service_state import ServiceState
+from gossip.catalog.routing.service_state import ServiceStates
+from gossip.catalog.routing.targets import Query
 
 if TYPE_CHECKING:
     from gossip.catalog import blocking, services
 
     AnyServices: TypeAlias = services.Services | blocking.Services
+
+A = TypeVar("A", bound=Attempt)
 
 Source: TypeAlias = "AnyServices | Callable[[], AnyServices]"
 
@@ -34,8 +37,8 @@ class Balancer:
                     if not attempt.failed():
                         raise
 
-    It learns the latency and the errors of each instance, so keep one for many requests. Any thread
-    or event loop may use it.
+    All balancers of one `Services` share what they learn about each instance, and one retry budget
+    for each service. Any thread or event loop may use a balancer.
 
     Args:
         services: an async or blocking `Services`, or a function that returns the `Services` of this
@@ -49,17 +52,20 @@ class Balancer:
     """
 
     def __init__(self, services: Source, *, patience: float | None = None) -> None:
-        self._source = services if callable(services) else _routes_of(services)
+        self._source = services if callable(services) else _states_of(services)
         if isinstance(patience, bool) or not isinstance(patience, int | float | None):
             raise gossip.WrongTypeError(f"patience must be a number of seconds, not {patience!r}")
         if patience is not None and not patience > 0:
             raise gossip.ArgumentError(f"patience must be above 0 seconds, not {patience!r}")
         self._patience = patience
-        self._services: dict[str, ServiceState] = {}
-        self._prune_above = 0
 
     def attempts(
-        self, service: str, *, repeat: bool = False, key: str | bytes | None = None
+        self,
+        service: str,
+        *,
+        repeat: bool = False,
+        key: str | bytes | None = None,
+        tag: str | None = None,
     ) -> Iterator[Attempt]:
         """Yields the attempts of one request: up to three, each at another address.
 
@@ -68,12 +74,18 @@ class Balancer:
             repeat: whether the request may run twice.
             key: requests with the same key go to the same instance, unless it is overloaded or
                 fails.
+            tag: only instances with this tag.
 
         Raises:
             UnavailableError: the service has no healthy instance; the message says why.
             WrongTypeError: an argument has the wrong type.
             StateError: the node is not started, or is closed.
         """
+        return self._attempts(Attempt, service, repeat, key, tag)
+
+    def _attempts(
+        self, kind: type[A], service: str, repeat: bool, key: str | bytes | None, tag: str | None
+    ) -> Iterator[A]:
         if not isinstance(service, str):
             raise gossip.WrongTypeError(f"a service's name must be a string, not {service!r}")
         if not isinstance(repeat, bool):
@@ -82,50 +94,32 @@ class Balancer:
             key = key.encode(errors="surrogatepass")
         elif key is not None and not isinstance(key, bytes):
             raise gossip.WrongTypeError(f"a key must be a string or bytes, not {key!r}")
+        if tag is not None and not isinstance(tag, str):
+            raise gossip.WrongTypeError(f"a tag must be a string, not {tag!r}")
         source, name = self._source, service.lower()
-        routes = source if isinstance(source, Routes) else _routes_of(source())
-        request = Request(self._state_of(routes, name), repeat, key, self._patience)
-        if (endpoint := request.choose()) is None:
-            raise _no_instance(routes, name)
+        states = source if isinstance(source, ServiceStates) else _states_of(source())
+        if (state := states.get(name, tag)) is None:
+            raise _no_instance(states.routes, Query(name, tag))
+        request = Request(state, repeat, key, self._patience)
+        if (endpoint := kind._choose_first(request)) is None:
+            raise _no_instance(states.routes, state.query)
         while endpoint is not None:
-            attempt = Attempt(request, endpoint)
+            attempt = kind(request, endpoint)
             yield attempt
             endpoint = attempt._next
 
-    def _state_of(self, routes: Routes, name: str) -> ServiceState:
-        state = self._services.get(name)
-        if state is None or state.routes is not routes:  # a forked process has a new node
-            # Keep no state for unknown names, or it could grow without limit.
-            if not routes.targets(name):
-                raise _no_instance(routes, name)
-            if len(self._services) > self._prune_above:
-                self._prune(routes)
-            with routes.lock:
-                state = self._services.get(name)
-                if state is None or state.routes is not routes:
-                    state = self._services[name] = ServiceState(routes, name)
-        state.refresh()
-        return state
 
-    def _prune(self, routes: Routes) -> None:
-        """Forgets the services that are gone, so that the adapters close their connections."""
-        for name, state in self._services.copy().items():
-            if state.routes is routes:
-                state.refresh()
-                if not state.endpoints.targets:
-                    self._services.pop(name, None)
-        self._prune_above = 2 * len(self._services)  # keeps the amortized cost of pruning constant
-
-
-def _no_instance(routes: Routes, name: str) -> NoInstanceError:
+def _no_instance(routes: Routes, query: Query) -> NoInstanceError:
     with routes.lock:
-        if name in routes.counters:
-            routes.counters[name]["errors"] += 1
-    return NoInstanceError(routes.why_unavailable(name))
+        if query.name in routes.counters:
+            routes.counters[query.name]["errors"] += 1
+    reason = routes.lookup.why_unavailable(query)
+    routes.problems.on_failure(query, None, reason)
+    return NoInstanceError(reason)
 
 
-def _routes_of(services: object) -> Routes:
-    routes = getattr(getattr(services, "_async", services), "_routes", None)
-    if not isinstance(routes, Routes):
+def _states_of(services: object) -> ServiceStates:
+    states = getattr(getattr(services, "_async", services), "_service_states", None)
+    if not isinstance(states, ServiceStates):
         raise gossip.WrongTypeError(f"expected a gossip.catalog.Services, not {services!r}")
-    return routes
+    return states

@@ -1,0 +1,130 @@
+"""No wait of an adapter is endless: streams, crashed workers, idle connections. In virtual time."""
+
+import asyncio
+
+import aiohttp
+import httpx
+import pytest
+
+import gossip
+import gossip.sim
+from gossip.catalog import Balancer
+from gossip.contrib._connection_pools import Pools
+from gossip.contrib._http_routing import HttpBalancer
+from tests.contrib.routed_site import site_of
+
+each_client = pytest.mark.parametrize("kind", ["httpx", "aiohttp"])
+
+
+async def begin_stream(site):
+    """Returns a request whose body pauses for 90 s, and the name of its instance."""
+    request = asyncio.ensure_future(site.send("GET", "/pause/90", timeout=600))
+    await asyncio.sleep(1)
+    return request, site.seen[0]
+
+
+async def end_node(site, name):
+    """Ends a node without a leave, while its server's port stays open."""
+    await site.catalogs[name].node.close()
+    await site.world.until(lambda: site.services.node.member(name).status == "failed")
+
+
+@each_client
+@pytest.mark.parametrize("before", ["", "deregisters", "loses its node"])
+@gossip.sim.test(seeds=1)
+async def test_a_stream_from_a_dead_machine_ends_within_30_seconds(world, kind, before):
+    async with site_of(world, kind) as site:
+        request, name = await begin_stream(site)
+        if before == "deregisters":
+            site.stops[name].set()
+        elif before:
+            await end_node(site, name)
+        await asyncio.sleep(2)
+        world.crash(site.hosts[name])
+        error, *_ = await asyncio.wait_for(request, 30)
+        assert isinstance(error, httpx.TransportError | aiohttp.ClientPayloadError)
+        assert site.counters()["errors"] == 1
+
+
+@each_client
+@gossip.sim.test(seeds=1)
+async def test_a_stream_goes_on_if_only_its_member_has_failed(world, kind):
+    async with site_of(world, kind, patience=0.5) as site:
+        request, name = await begin_stream(site)
+        await end_node(site, name)
+        assert (await request)[:2] == (200, 1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_stream_outlasts_a_cut_link_while_its_member_is_alive(world):
+    async with site_of(world, "httpx") as site:
+        request, name = await begin_stream(site)
+        world.block([world.hosts[0]], [site.hosts[name]])
+        await asyncio.sleep(60)
+        world.heal()
+        assert (await request).result == 200
+
+
+@pytest.mark.parametrize(("expiry", "least", "most"), [(5, 29, 61), (200, 199, 231)])
+@gossip.sim.test(seeds=1)
+async def test_an_idle_pool_is_closed_without_another_request(world, expiry, least, most):
+    async with site_of(world, "aiohttp", instances=1) as site:
+        closed = []
+        pools = Pools(object, closed.append, keep_seconds=expiry)
+        for pause in 0, 10:
+            await asyncio.sleep(pause)
+            with next(HttpBalancer(site.services).http_attempts("web", False, None, None)) as it:
+                pool = pools.get(it)
+        await asyncio.sleep(least)
+        assert closed == []
+        await asyncio.sleep(most - least)
+        assert closed == [pool]
+
+
+async def keep_only_the_first(site):
+    """The other members stay, so that the caller does not count as isolated."""
+    for name in [*site.hosts][1:]:
+        site.stops[name].set()
+    await asyncio.sleep(2)
+
+
+@each_client
+@gossip.sim.test(seeds=1)
+async def test_the_address_of_the_only_worker_is_tried_for_15_seconds_after_its_crash(world, kind):
+    async with site_of(world, kind) as site:
+        await keep_only_the_first(site)
+        await end_node(site, "web-0")
+        assert site.services.pick("web") is None
+        with pytest.raises(gossip.UnavailableError):
+            next(Balancer(site.services).attempts("web"))
+        assert (await site.send("POST", "/sleep/13")).result == 200
+        error, _, seconds = await site.send("POST", "/sleep/9")
+        assert ("has failed" in str(error), seconds < 3) == (True, True)
+        assert "no instance" in str((await site.send("POST", "/sleep/0")).result)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_crashed_worker_is_not_tried_beside_another_instance(world):
+    async with site_of(world, "aiohttp", instances=2) as site:
+        await end_node(site, "web-0")
+        await site.send("GET", "/status/503")
+        assert site.seen == ["web-1"]
+
+
+@pytest.mark.parametrize("why", ["maintenance", "deregistered", "no power"])
+@gossip.sim.test(seeds=1)
+async def test_only_a_worker_that_crashed_while_healthy_is_tried(world, why):
+    async with site_of(world, "aiohttp") as site:
+        await site.send("GET", "/sleep/0")
+        if why == "maintenance":
+            await site.catalogs["web-0"].maintain("web")
+        elif why == "deregistered":
+            site.stops["web-0"].set()
+        await keep_only_the_first(site)
+        if why == "no power":
+            world.crash(site.hosts["web-0"])
+            await world.until(lambda: site.services.pick("web") is None)
+        else:
+            await end_node(site, "web-0")
+        assert isinstance((await site.send("GET", "/sleep/0")).result, site.client.unavailable)
+        assert site.counters()["attempts"] == 1

@@ -6,7 +6,8 @@ ones, so they meet the same fault and the same noise. Requests count for 10 s fr
 fault. A request is bad if it fails or takes over 1 s, or over 2 s if its own work takes over 1 s.
 
 Needs root, `ip` and `nft`; for those clients also `haproxy` and `nginx`. Exits 1 if an adapter runs
-a POST twice, or has too many bad requests over the twelve faults of one server.
+a POST twice, or has too many bad requests over the twelve faults of one server, or with mixed
+requests.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from pathlib import Path
 import httpx
 
 from bench.routing import clients, results, server, trial
-from bench.routing.faults import FAULTS, OF_ONE_SERVER
+from bench.routing.faults import FAULTS, MIXED, OF_ONE_SERVER
 from bench.support.tables import machine
 
 RECIPE = Path(__file__).resolve().parents[2] / "docs/recipes/call-another-service.md"
@@ -54,7 +55,7 @@ def parse_arguments() -> argparse.Namespace:
     ours = [each for each in clients.NAMES if clients.kind_of(each) in clients.ADAPTERS]
     add = parser.add_argument
     add("--clients", default=ours, **names_among(clients.NAMES))
-    add("--faults", default=[*OF_ONE_SERVER], **names_among(FAULTS))
+    add("--faults", default=[*OF_ONE_SERVER, *MIXED], **names_among(FAULTS))
     add("--rounds", type=int, default=2, help="of each fault")
     add("--tries", type=int, default=3, help="of a round, while the machine is too busy")
     add("--seed", type=int, default=1)

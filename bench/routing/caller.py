@@ -26,8 +26,8 @@ async def call(scenario: Scenario, client: str, pipe: Connection) -> None:
     """Reports that it is ready, and gets the time to start. Then it reports the seconds and the
     error of each request, and by how many seconds it was late in sending one."""
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(200))
-    services = None if client in proxies.PORTS else await _services(scenario, client)
-    senders = [clients.create(client, services, scenario.timeout) for _ in range(CALLERS)]
+    catalogs = [None] * CALLERS if client in proxies.PORTS else await _services(scenario, client)
+    senders = [clients.create(client, services, scenario.timeout) for services in catalogs]
 
     async def send(number: int, due: float) -> tuple[float, str]:
         request = scenario.requests[number]
@@ -38,7 +38,7 @@ async def call(scenario: Scenario, client: str, pipe: Connection) -> None:
             error = "" if status == 200 else str(status)
         except Exception as raised:
             error = type(raised).__name__
-        return time.monotonic() - due, error
+        return time.monotonic() - due - request.waiting, error
 
     pipe.send("ready")
     start, tasks, lag = await asyncio.to_thread(pipe.recv), [], 0.0
@@ -52,14 +52,16 @@ async def call(scenario: Scenario, client: str, pipe: Connection) -> None:
     await asyncio.Event().wait()  # stays in the pool until the other clients are done
 
 
-async def _services(scenario: Scenario, client: str) -> Any:
-    """Returns when all servers are known. The node runs until the process is killed."""
+async def _services(scenario: Scenario, client: str) -> list[Any]:
+    """Returns a `Services` for each caller, when all servers are known. The node runs until the
+    process is killed."""
     settings = {"name": client, "bind": f"{CALLERS_ADDRESS}:0", **scenario.node_settings()}
     if clients.kind_of(client) in clients.BLOCKING:
         node = await asyncio.to_thread(gossip.blocking.Node(**settings).start)
-        services = await asyncio.to_thread(blocking.Services(node).__enter__)
+        found = [await asyncio.to_thread(blocking.Services(node).__enter__) for _ in range(CALLERS)]
     else:
-        services = await Services(await gossip.Node(**settings).start()).__aenter__()
-    while len(services.find("web", passing=True)) < SERVERS:
+        node = await gossip.Node(**settings).start()
+        found = [await Services(node).__aenter__() for _ in range(CALLERS)]
+    while len(found[0].find("web", passing=True)) < SERVERS:
         await asyncio.sleep(0.05)
-    return services
+    return found

@@ -33,12 +33,20 @@ OF_ONE_SERVER = {
 }
 """These count for the total."""
 
-FAULTS = OF_ONE_SERVER | {
+MIXED = {
+    "mixed": Fault("no fault; 4 % of the requests also wait 3 s", work=0.1, timeout=4.0),
+    "mixed-503": Fault("503 at once; 4 % of the requests also wait 3 s", timeout=4.0),
+}
+"""Each of these has a gate of its own."""
+
+_UNGATED = {
     "none": Fault("no fault"),
     "all-slow": Fault("their database is slow: all responses take 0.6 s longer"),
     "busy": Fault("no fault, 80 % load", work=0.16, timeout=2.0),
     "keys": Fault("no fault; four times the work unless the server caches the key", timeout=2.0),
 }
+
+FAULTS = OF_ONE_SERVER | MIXED | _UNGATED
 
 
 class Request(NamedTuple):
@@ -46,6 +54,7 @@ class Request(NamedTuple):
     method: str
     work: float
     key: str
+    waiting: float = 0.0  # further seconds, in which the server can work on other requests
 
 
 def schedule(fault: str, seed: str) -> list[Request]:
@@ -56,5 +65,6 @@ def schedule(fault: str, seed: str) -> list[Request]:
         if fault == "power-long" and draw.random() < 0.04:
             work += 1
         key = f"user{int(60 * draw.random() ** 2)}" if fault == "keys" else ""
-        requests.append(Request(at, "POST" if draw.random() < 0.2 else "GET", work, key))
+        waiting = 3.0 if fault in MIXED and draw.random() < 0.04 else 0.0
+        requests.append(Request(at, "POST" if draw.random() < 0.2 else "GET", work, key, waiting))
     return requests

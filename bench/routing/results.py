@@ -8,10 +8,13 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from bench.routing.clients import ADAPTERS, RIVALS, kind_of
-from bench.routing.faults import OF_ONE_SERVER, Request
+from bench.routing.faults import MIXED, OF_ONE_SERVER, Request
 
 MOST_BAD, MOST_BAD_TUNED = 0.4, 0.2
 """The gates of each adapter: the percentage of bad requests over the faults of one server."""
+
+MOST_BAD_MIXED = 1.0
+"""The gate for each scenario with mixed requests."""
 
 _TITLES = {"pick": "`pick`", "haproxy": "HAProxy", "httpx-sync": "httpx, threads"}
 
@@ -67,6 +70,9 @@ def failures(results: Results, clients: list[str]) -> Iterator[str]:
         gate = MOST_BAD if client in ADAPTERS else MOST_BAD_TUNED
         if is_complete(results) and (bad := bad_percent(total(results, client))) > gate:
             yield f"FAILED {client}: {bad:.2f} % of the requests were bad, at most {gate} %"
+        for fault in sorted(results.keys() & MIXED):
+            if (bad := bad_percent(results[fault][client])) > MOST_BAD_MIXED:
+                yield f"FAILED {client}: {bad:.2f} % bad in {fault}, at most {MOST_BAD_MIXED} %"
 
 
 def recipe_table(results: Results) -> str:

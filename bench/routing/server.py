@@ -42,13 +42,15 @@ class Application:
     async def _status(self, path: str) -> int:
         if path == "/health":
             return 503 if self.is_draining else 200
-        if self._suffers("503"):
+        if self._suffers("503") or self._suffers("mixed-503"):
             return 503
         scenario, (client, number) = self._scenario, path.split("/")[2:]
         request = scenario.requests[int(number)]
         async with self._slots[client]:
             scenario.runs[client][int(number)] += 1
             await asyncio.sleep(request.work * self._slowdown(client, request.key))
+        if request.waiting:
+            await asyncio.sleep(request.waiting)
         if scenario.fault == "all-slow" and scenario.has_begun.value:
             await asyncio.sleep(0.6)
         return 200

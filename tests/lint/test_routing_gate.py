@@ -37,3 +37,9 @@ def test_the_table_of_the_recipe_has_a_column_for_each_client():
     head, _, first, *_ = results.recipe_table(measured(*[GOOD._replace(seconds=2)] * 3)).split("\n")
     assert head.startswith("|  | `pick` | HAProxy | nginx | httpx |")
     assert first == "| bad requests, defaults |" + " 0.25 % |" * 7
+
+
+def test_mixed_requests_have_a_gate_of_their_own():
+    one, two = (measured(*[GOOD._replace(error="503")] * count)["kill"] for count in (1, 2))
+    assert failed(measured() | {"mixed": one}) == []
+    assert failed(measured() | {"mixed": two}) == ["httpx", "httpx-tuned"]

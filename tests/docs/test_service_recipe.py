@@ -14,6 +14,7 @@ from tests.support import catalog_nodes
 from tests.support.manual import block
 from tests.support.nodes import own_loopback
 from tests.support.processes import need, running
+from tests.support.routed_servers import Site
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.sockets(runs=1)]
@@ -77,6 +78,26 @@ async def test_each_client_reaches_a_service_and_an_ordinary_host():
                 assert (await asyncio.to_thread(client.get, f"http://{host}/")).text == host
             async with session.get(f"http://{host}/") as response:
                 assert await response.text() == host
+
+
+def test_the_mocks_answer_without_a_node(tmp_path):
+    for name in "pytest_httpx", "responses", "respx":
+        need(name)
+    tests = block("docs/recipes/call-another-service.md", "import respx")
+    (tmp_path / "test_caller.py").write_text(tests)
+    printed = subprocess.check_output([sys.executable, "-m", "pytest"], cwd=tmp_path, text=True)
+    assert "3 passed" in printed
+
+
+async def test_the_sdk_of_openai_reaches_a_service():
+    need("openai")
+    async with catalog_nodes.services("a") as services, (site := Site(services)).instance():
+        await services.register("model", port=services.pick("web").port)
+        names = {"services": services}
+        exec(block("docs/recipes/call-another-service.md", "import openai"), names)
+        async with names["model"] as model:
+            await model.models.with_raw_response.list()
+        assert [str(each.url) for each in site.seen] == ["http://model/v1/models"]
 
 
 async def test_a_grpc_call_leaves_an_unavailable_server_only_if_it_is_repeatable():

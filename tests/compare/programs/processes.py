@@ -1,6 +1,6 @@
 """Real programs and web servers that get real signals. A member in this process watches them.
 
-A busy server has a proxy with a fixed upstream, which keeps four requests open. If it has a
+A busy server has a proxy with a fixed upstream, which keeps six requests open. If it has a
 service, it also gets requests by name. A busy plain program gets calls of its app.
 """
 
@@ -57,7 +57,7 @@ class Run(ExitStack):
         """Starts the program, and gives it entries."""
         label = os.urandom(8).hex()
         node = gossip.blocking.Node("caller", bind="127.0.0.1:0", label=label, state=True)
-        self.threads = self.enter_context(ThreadPoolExecutor(8))
+        self.threads = self.enter_context(ThreadPoolExecutor(10))
         self.node = self.enter_context(node)
         self.services = self.enter_context(Services(node))
         self.site = hosted.declare(gossip.blocking)
@@ -113,7 +113,7 @@ class Run(ExitStack):
         if self.is_busy and self.program in PLAIN:
             self._repeat(self._call, 0.02)
         elif self.is_busy:
-            for _ in range(4):
+            for _ in range(6):
                 self._repeat(self._request if port_stays_open else self._get, 0.02)
             self._repeat(lambda: self.services.pick("web") and self._request(), 0.02)
         stall(0.5)
@@ -202,6 +202,7 @@ def recycle(run):
     run.start("--max-requests", "30", import_seconds=1)
     run.begin_load(port_stays_open=True)
     until(lambda: not run.members() & run.first_workers)
+    stall(1)  # the next workers import the program
     return run.losses()
 
 

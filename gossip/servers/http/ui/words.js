@@ -108,7 +108,7 @@ export function headline(agent, services, members, findings) {
 }
 
 const APP_CODES =
-  /^(blocked|failover|function|handover|job|limit|no-store|overload|owner|store|task-)/
+  /^(blocked|failover|function|handover|job|limit|no-store|overload|owner|shared|store|task-)/
 const isOfApp = finding => finding.level !== "NOTE" && APP_CODES.test(finding.code)
 
 const isAffected = service => service.instances.some(isCutOff)

@@ -1,0 +1,28 @@
+"""The small forms of `bench/reports/fleet_costs.py`."""
+
+import subprocess
+import sys
+
+import pytest
+
+from bench.reports import fleet_costs
+from tests.support.manual import ROOT
+
+
+def test_no_service_pays_for_the_topics_of_another(monkeypatch):
+    monkeypatch.setattr("gossip._link.limits.CONNECTIONS_MAX", 8)
+    figures = fleet_costs.simulated(36)
+    assert figures["new workers of the app that start"] == 3
+    assert figures["connections of a worker without topic and app"] == 0
+    assert figures["listeners that a message misses"] == 0
+    assert figures["ms for a new room beside a busy worker"] < 100
+
+
+@pytest.mark.slow
+@pytest.mark.sockets(runs=1)
+def test_a_worker_accepts_a_burst_of_300_dials():
+    command = sys.executable, "-m", "bench.reports.fleet_costs", "unscoped", "300"
+    output = subprocess.check_output(command, cwd=ROOT, text=True)
+    figures = dict(line.split(": ") for line in output.splitlines())
+    assert int(figures["connections"]) == 300
+    assert int(figures["descriptors below 1,024"]) < 50

@@ -10,6 +10,7 @@ from prometheus_client import CollectorRegistry
 import gossip
 import gossip.sim
 from gossip.catalog import TTL, Balancer, Services
+from gossip.contrib._http_routing import HttpBalancer
 from gossip.contrib.prometheus import GossipCollector
 from tests.support import metrics
 
@@ -259,3 +260,42 @@ async def test_errors_stop_counting_after_about_half_a_minute(world):
         assert 1 not in await shares(balancer, 20)
         await asyncio.sleep(15)
         assert (await shares(balancer, 50))[1] > 0.3
+
+
+@gossip.sim.test(seeds=1)
+async def test_one_success_gives_an_instance_that_answered_404_its_share_again(world):
+    async with balanced(world, 1) as (services, balancer):
+        with next(HttpBalancer(services).http_attempts("web", False, None, None)) as attempt:
+            attempt.is_repeated_for(404)
+        await call(balancer)
+        await services.register("web", id="2", port=2)
+        assert (await shares(balancer, 50))[1] > 0.3
+
+
+async def call_for(balancer, seconds_at):
+    with next(balancer.attempts("web")) as attempt:
+        await asyncio.sleep(seconds_at(attempt.address.port))
+    return attempt.address.port
+
+
+@pytest.mark.parametrize(
+    ("quick", "others", "share"), [(0.009, 0.08, 1 / 3), (0.011, 0.2, 1), (0.009, 0.065, 1)]
+)
+@gossip.sim.test(seeds=1)
+async def test_only_an_instant_instance_is_held_to_its_share(world, quick, others, share):
+    async with balanced(world, 1, 2, 3) as (_, balancer):
+        seconds_at = {1: quick, 2: others, 3: others}.get
+        ports = [await call_for(balancer, seconds_at) for _ in range(300)]
+        assert ports[100:].count(1) / 200 == pytest.approx(share, abs=0.1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_one_waiting_request_is_only_load_in_a_service_with_long_requests(world):
+    async with balanced(world, 1) as (services, balancer):
+        await shares(balancer, 40)
+        await call_for(balancer, lambda _: 0.3)
+        with ExitStack() as stack:
+            begin(stack, balancer)
+            await services.register("web", id="2", port=2)
+            await asyncio.sleep(30)
+            assert 1 in [begin(stack, balancer) for _ in range(5)]

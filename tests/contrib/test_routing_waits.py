@@ -71,7 +71,7 @@ async def test_an_idle_pool_is_closed_without_another_request(world, expiry, lea
     async with site_of(world, "aiohttp", instances=1) as site:
         closed = []
         pools = Pools(object, closed.append, keep_seconds=expiry)
-        for pause in 0, 10:
+        for pause in 0, 15:
             await asyncio.sleep(pause)
             with next(HttpBalancer(site.services).http_attempts("web", False, None, None)) as it:
                 pool = pools.get(it)
@@ -128,3 +128,14 @@ async def test_only_a_worker_that_crashed_while_healthy_is_tried(world, why):
             await end_node(site, "web-0")
         assert isinstance((await site.send("GET", "/sleep/0")).result, site.client.unavailable)
         assert site.counters()["attempts"] == 1
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_earlier_crash_at_its_port_does_not_end_the_request_of_a_stopping_worker(world):
+    async with site_of(world, "aiohttp", instances=2) as site:
+        await site.catalogs["web-1"].register("web", address=site.hosts["web-0"].address, port=80)
+        await asyncio.sleep(2)
+        await end_node(site, "web-1")
+        await asyncio.sleep(20)
+        outcome = await site.send("POST", "/sleep/5", lambda _: site.stops["web-0"].set())
+        assert outcome.result == 200

@@ -7,6 +7,7 @@ import pytest
 
 import gossip.sim
 from gossip._app import limits
+from gossip._app.functions.feature import Calls
 from tests.app.counters import KEYS, URL, count, counter, each_is, entries
 from tests.app.pool import Pool, on
 
@@ -152,11 +153,15 @@ async def steady_reports(pool, seconds, every=0.5):
 
 @with_and_without_store
 @once
-async def test_a_stop_hands_over_its_entries_beside_steady_reports(world, store):
+async def test_a_deploy_beside_steady_reports_fails_no_call_and_loses_no_entry(world, store):
     pool, stays, stops = await start(world, site(store), 2)
     async with steady_reports(pool, 2):
+        await pool.add()
+        await asyncio.sleep(2)
+        counts = await asyncio.gather(*(count(stays, [key]) for key in KEYS))
+        assert counts == [[2]] * len(KEYS)
         await pool.stop(stops)
-        assert await count(stays) == [2] * len(KEYS)
+        assert await count(stays) == [3] * len(KEYS)
 
 
 @pytest.mark.parametrize("seconds", [2, pytest.param(5, marks=pytest.mark.slow)])
@@ -171,20 +176,23 @@ async def test_entries_reach_a_new_worker_beside_steady_reports(world, seconds):
 @once
 async def test_a_join_changes_no_dict_under_steady_short_reports(world):
     pool, _ = await start(world, site(None))
-    async with steady_reports(pool, 1.2) as results:
+    async with steady_reports(pool, 1.3, every=0.2) as results:
         [new] = await pool.add()
         await world.until(lambda: new.views, within=limits.READER_MOVE_SECONDS)
     assert {*results} == {True}
 
 
 @once
-async def test_a_long_handover_changes_no_dict_under_short_reports(world, monkeypatch):
-    monkeypatch.setattr(limits, "BATCH_ENTRIES", 1)
-    monkeypatch.setattr(limits, "BATCHES_MAX", 1)
-    pool, stays, stops = await start(world, site(None), 2)
-    await count(stays, [f"more{number}" for number in range(120)])
-    world.network(delay=(0.04, 0.04))
+async def test_each_change_of_a_long_handover_waits_for_short_reports(world):
+    async def keep_changing():
+        for number in range(150):
+            await readers.until(readers.may_change)
+            worker.views[f"arrived{number}"] = 1
+            await asyncio.sleep(0.05)
+
+    pool, worker = await start(world, site(None))
+    calls = worker.app._features._run.features[Calls]
+    readers = calls._executor.handover.groups["count"].readers
     async with steady_reports(pool, 0.3, every=1) as results:
-        await pool.stop(stops)
-    assert False not in results
-    assert len(stays.views) == 160
+        await on(worker, keep_changing())
+    assert {*results} == {True}

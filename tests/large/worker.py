@@ -49,9 +49,7 @@ class Worker:
                 if is_first:
                     await self._call_each_page()
                 self.record("started", seconds=seconds, processor=time.process_time())
-                calling = asyncio.create_task(self._keep_calling())
-                await stop.wait()
-                calling.cancel()
+                await self._call_until(asyncio.create_task(stop.wait()))
                 await asyncio.gather(*self._calls)
             watching.cancel()
         self.record("stopped")
@@ -72,14 +70,14 @@ class Worker:
         for first in range(0, len(PAGES), 100):
             await asyncio.gather(*map(self._call, PAGES[first : first + 100]))
 
-    async def _keep_calling(self):
-        while True:
-            await asyncio.sleep(random.uniform(0.5, 1.5))
+    async def _call_until(self, stopped):
+        while not stopped.done():
             rate = float((self._folder / "rate").read_text() or 0)
             for page in random.choices(PAGES, k=int(rate + random.random())):
                 call = asyncio.create_task(self._call(page))
                 self._calls.add(call)
                 call.add_done_callback(self._calls.discard)
+            await asyncio.wait([stopped], timeout=random.uniform(0.5, 1.5))
 
     async def _call(self, page):
         began = time.monotonic()

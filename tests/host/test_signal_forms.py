@@ -14,7 +14,7 @@ from gossip._host.cancellation import run_to_end, wait_to_end
 from gossip._host.signals import count_signals
 from gossip._native import signals
 from tests.support.nodes import SECONDS_MAX, blocking_node
-from tests.support.waiting import until
+from tests.support.waiting import fault_lasts, stall, until
 
 pytestmark = pytest.mark.sockets(runs=1)
 
@@ -69,7 +69,7 @@ def test_the_exception_that_began_a_blocking_stop_stands_for_the_first_signal():
 def test_an_alarm_cuts_a_blocking_stop_short():
     def wait_for_alarm():
         signal.setitimer(signal.ITIMER_REAL, 0.01)
-        threading.Event().wait(SECONDS_MAX)
+        stall(SECONDS_MAX)
 
     count_signals()
     signal.signal(signal.SIGALRM, end_program)
@@ -87,7 +87,10 @@ def test_a_second_signal_cancels_the_running_call_of_a_blocking_app():
         has_begun.set()
         await until(lambda: app._twin._features.run._stopping is not None)
         signal.pthread_kill(threading.main_thread().ident, signal.SIGTERM)
-        await asyncio.wait([asyncio.Future()], timeout=10)
+        for _ in range(200):
+            await fault_lasts(0.05)
+            # If SIGTERM came just before the thread began to wait, Python has not handled it yet.
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGALRM)
         has_finished.set()
 
     def call():
@@ -100,6 +103,7 @@ def test_a_second_signal_cancels_the_running_call_of_a_blocking_app():
             has_begun.wait()
             send()
 
+    signal.signal(signal.SIGALRM, ignore)
     signal.signal(signal.SIGTERM, lambda *_: end_program() if stop.is_set() else stop.set())
     with pytest.raises(SystemExit):
         program()

@@ -2,7 +2,8 @@
 #
 # A new connection has the role FROM_STRANGER. It becomes FROM_MEMBER when it delivers a valid
 # packet whose sender is a member. Each role has its own limit, and a connection over the limit
-# replaces only a connection of the same role.
+# replaces only a connection of the same role. A member's connection that is replaced becomes
+# DRAINING, because packets may be on their way.
 
 cdef enum:
     READ_AHEAD_BYTES = 4096     # how much is read beyond the end of the current frame
@@ -71,6 +72,25 @@ cdef bint deliver_frames(table_t* t, packet_connection_t* c) noexcept nogil:
     return length != MALFORMED
 
 
+cdef void change_role(group_t* group, packet_connection_t* c, uint8_t role) noexcept nogil:
+    group.counts[c.role] -= 1
+    group.counts[role] += 1
+    c.role = role
+    c.used_ns = monotonic_ns()
+
+
+cdef void drain_inbound(table_t* t, packet_connection_t* c) noexcept nogil:
+    """Tells the sender to close a connection, and goes on reading it until then."""
+    cdef group_t* group = &t.packets.inbound
+    cdef packet_connection_t* oldest
+    if group.counts[<int>DRAINING] == DRAINING_MAX:
+        oldest = least_recent(group, DRAINING)
+        receive_frames(t, oldest)
+        group_close(t, group, oldest)
+    shutdown(c.fd, SHUT_WR)
+    change_role(group, c, DRAINING)
+
+
 cdef void on_valid_packet(table_t* t, packet_connection_t* c, const addr_t* sender) noexcept nogil:
     cdef group_t* group = &t.packets.inbound
     cdef bint is_member
@@ -80,22 +100,21 @@ cdef void on_valid_packet(table_t* t, packet_connection_t* c, const addr_t* send
         if not is_member:
             return
         if group.counts[<int>FROM_MEMBER] >= t.limits.packets.connections_max:
-            group_close(t, group, least_recent(group, FROM_MEMBER))
-        group.counts[<int>FROM_STRANGER] -= 1
-        group.counts[<int>FROM_MEMBER] += 1
-        c.role = FROM_MEMBER
-    c.used_ns = monotonic_ns()
+            drain_inbound(t, least_recent(group, FROM_MEMBER))
+        change_role(group, c, FROM_MEMBER)
+    elif c.role == FROM_MEMBER:
+        c.used_ns = monotonic_ns()
 
 
-cdef int64_t expire_strangers(table_t* t, int64_t now) noexcept nogil:
-    """Closes the connections that have been FROM_STRANGER for `stranger_ns`. Returns the time at
-    which the next one expires."""
+cdef int64_t expire_inbound(table_t* t, uint8_t role, int64_t now) noexcept nogil:
+    """Closes the connections that have had this role for `stranger_ns`. Returns the time at which
+    the next one expires."""
     cdef group_t* group = &t.packets.inbound
     cdef packet_connection_t* oldest
     cdef int64_t deadline
-    while group.counts[<int>FROM_STRANGER]:
-        oldest = least_recent(group, FROM_STRANGER)
-        deadline = oldest.opened_ns + t.limits.packets.stranger_ns
+    while group.counts[role]:
+        oldest = least_recent(group, role)
+        deadline = oldest.used_ns + t.limits.packets.stranger_ns
         if deadline > now:
             return deadline
         group_close(t, group, oldest)

@@ -7,12 +7,13 @@ cdef int send_packet(void* table, const slot_t* packet, bint is_reply) noexcept 
     """Implements `send_tcp_fn` (udp.pxd) for the node's endpoints. Any thread may call it."""
     cdef table_t* t = <table_t*>table
     cdef addr_t sender
-    cdef bint is_accepted
+    cdef bint is_accepted, is_up
     cdef int error = 0
     if t.forked or t.packets == NULL:
         return BY_UDP
     sender = swim_address(enter(t))
     is_accepted = is_reply or swim_accepts_tcp_packets(t.swim, &packet.peer)
+    is_up = is_reply or swim_knows(t.swim, &packet.peer)
     lock_release(t.lock)
     if not is_accepted:
         return BY_UDP
@@ -20,18 +21,21 @@ cdef int send_packet(void* table, const slot_t* packet, bint is_reply) noexcept 
         return EMSGSIZE
     pthread_mutex_lock(&t.packets.mutex)
     if not t.packets.closed:
-        error = send_frame(t, &sender, packet)
+        error = send_frame(t, &sender, packet, is_up, is_reply)
     pthread_mutex_unlock(&t.packets.mutex)
     return error
 
 
-cdef int send_frame(table_t* t, const addr_t* sender, const slot_t* packet) noexcept nogil:
+cdef int send_frame(table_t* t, const addr_t* sender, const slot_t* packet, bint is_up,
+                    bint is_reply) noexcept nogil:
     cdef packet_connection_t* c = find_outbound(t, &packet.peer)
     cdef size_t size = HEADER_BYTES + packet.len
     cdef uint8_t* frame
+    cdef bint seems_alive
     cdef int error = 0
     if c == NULL:
-        c = dial_outbound(t, &packet.peer, &error)
+        seems_alive = is_reply or (is_up and find_failed_peer(t, &packet.peer) == NULL)
+        c = dial_outbound(t, &packet.peer, seems_alive, &error)
     if c == NULL:
         return error
     if c.size + size > <size_t>t.limits.packets.unsent_bytes:
@@ -54,8 +58,33 @@ cdef packet_connection_t* find_outbound(table_t* t, const addr_t* peer) noexcept
     return NULL
 
 
-cdef packet_connection_t* dial_outbound(table_t* t, const addr_t* peer, int* error) noexcept nogil:
-    """Returns a connection that the poller watches, or returns NULL and sets `error`."""
+cdef addr_t* find_failed_peer(table_t* t, const addr_t* peer) noexcept nogil:
+    cdef int i
+    for i in range(FAILED_PEERS_MAX):
+        if address_equal(&t.packets.failed_peers[i], peer):
+            return &t.packets.failed_peers[i]
+    return NULL
+
+
+cdef void record_failed_peer(table_t* t, const addr_t* peer) noexcept nogil:
+    if find_failed_peer(t, peer) == NULL:
+        t.packets.failed_peers[t.packets.failures % FAILED_PEERS_MAX] = peer[0]
+        t.packets.failures += 1
+
+
+cdef void forget_failed_peer(table_t* t, const addr_t* peer) noexcept nogil:
+    cdef addr_t* entry = find_failed_peer(t, peer)
+    if entry != NULL:
+        memset(entry, 0, sizeof(addr_t))
+
+
+cdef packet_connection_t* dial_outbound(table_t* t, const addr_t* peer, bint seems_alive,
+                                        int* error) noexcept nogil:
+    """Returns a connection that the poller watches, or returns NULL and sets `error`.
+
+    Without a free descriptor, it gives up a working connection only for a peer that `seems_alive`.
+    After a failed dial, the application may take the descriptor for good.
+    """
     cdef group_t* group = &t.packets.outbound
     cdef sockaddr_in6 name
     cdef socklen_t size = address_out(peer, False, &name)
@@ -63,7 +92,7 @@ cdef packet_connection_t* dial_outbound(table_t* t, const addr_t* peer, int* err
     if group.counts[<int>OUTBOUND] >= t.limits.packets.connections_max:
         group_close(t, group, least_recent(group, OUTBOUND))
     c = open_outbound(t, name.sin6_family, error)
-    if c == NULL and error[0] in (EMFILE, ENFILE) and close_idle_outbound(t):
+    if c == NULL and error[0] in (EMFILE, ENFILE) and seems_alive and close_idle_outbound(t):
         c = open_outbound(t, name.sin6_family, error)
     if c == NULL:
         return NULL
@@ -74,6 +103,7 @@ cdef packet_connection_t* dial_outbound(table_t* t, const addr_t* peer, int* err
     # to report it to the core.
     error[0] = group_watch(t, group, c, POLLIN) if c.error in (0, ECONNREFUSED) else c.error
     if error[0]:
+        record_failed_peer(t, peer)
         group_close(t, group, c)
         return NULL
     return c
@@ -139,6 +169,7 @@ cdef bint check_outbound(table_t* t, packet_connection_t* c) noexcept nogil:
     cdef bint refused
     if count == 1 and received[0] == FRAME_MARK and not c.greeted:
         c.greeted = True
+        forget_failed_peer(t, &c.peer)
     elif count > 0:         # no greeting: the peer is alive, but does not accept TCP packets
         group_close(t, &t.packets.outbound, c)
         return False
@@ -148,6 +179,7 @@ cdef bint check_outbound(table_t* t, packet_connection_t* c) noexcept nogil:
         flush_outbound(t, c)
         return False
     refused = is_refusal(t, c, error)
+    record_failed_peer(t, &c.peer)
     group_close(t, &t.packets.outbound, c)
     return refused
 

@@ -7,13 +7,16 @@
 # UDP.
 
 cdef enum:
-    GROUP_SLOTS = 384       # the limits in gossip/_io/limits.py stay below this
+    GROUP_SLOTS = 384       # the limits in gossip/_io/limits.py stay within this
+    DRAINING_MAX = 64
+    FAILED_PEERS_MAX = 64
 
 cdef enum PacketRole:
     UNUSED
     OUTBOUND
     FROM_MEMBER
     FROM_STRANGER           # inbound, until a valid packet comes from a member
+    DRAINING                # inbound and half-closed, until the member has closed its side too
     ROLES
 
 cdef struct packet_connection_t:
@@ -24,7 +27,7 @@ cdef struct packet_connection_t:
     int fd
     int error               # outbound: the errno of a failed connect or send, else 0
     int64_t opened_ns
-    int64_t used_ns         # time of the last packet; stays at `opened_ns` for FROM_STRANGER
+    int64_t used_ns         # time of the last packet; FROM_STRANGER, DRAINING: when it got the role
     uint8_t* buffer         # unsent frames, or the start of a received one; NULL if `size` is 0
     size_t size
 
@@ -39,6 +42,8 @@ cdef struct packets_t:
     pthread_mutex_t mutex
     bint closed
     group_t outbound
+    addr_t[FAILED_PEERS_MAX] failed_peers   # a ring: their last outbound connection has failed
+    uint32_t failures       # how many entries were ever written to that ring
     group_t inbound         # under the table's mutex
 
 cdef struct packet_limits_t:    # gossip/_io/limits.py explains them

@@ -6,7 +6,7 @@ cdef struct link_t:
     double loss
     int64_t delay_ns            # in addition to the delay between the zones
     int64_t clogged_until       # traffic is held back until then
-    int64_t refused_ns          # token bucket that rate-limits refusals of datagrams
+    int64_t refused_ns          # between machines: the token bucket for refusals of datagrams
     bint cut_datagrams
     bint cut_streams
     bint rejects                # blocked traffic is refused instead of dropped

@@ -2,6 +2,7 @@
 
 cdef enum:
     REFUSALS_IN_A_ROW = 6
+    FIRST_MACHINE = 1 << 30
 
 cdef int64_t REFUSAL_NS = 1000000000
 
@@ -72,10 +73,22 @@ cdef inline int64_t apply_rate_limit(world_t* w, node_t* node, uint32_t size,
     return node.line_free
 
 
+cdef inline uint32_t machine_of(const node_t* node) noexcept nogil:
+    """A number for the node's IP address, which differs from the number of every node."""
+    cdef addr_t address = node.address
+    address.port = 0
+    return FIRST_MACHINE + slot_of(&address)
+
+
 cdef bint may_refuse(world_t* w, uint32_t source, uint32_t target) noexcept nogil:
     """Whether the target's host may send another ICMP refusal to `source`. Like Linux, it allows a
-    burst of six per sender, and then one per second."""
-    cdef link_t* link = link_make(&w.links, source, target)
+    burst of six per IP address, and then one per second. There is no limit within a machine."""
+    cdef uint32_t sender = machine_of(&w.nodes[source])
+    cdef uint32_t host = machine_of(&w.nodes[target])
+    cdef link_t* link
+    if sender == host:
+        return True
+    link = link_make(&w.links, sender, host)
     if link == NULL:
         w.failed = True
         return False

@@ -274,6 +274,8 @@ cdef void write_stream(world_t* w, uint32_t node, const command_t* command) noex
     if place == NULL or place[0] == NONE:
         return
     end = end_of(w, place[0], node, command.stream)
+    if end == 1:
+        w.pipes[place[0]].answered = True
     w.counts[COUNT_STREAM_BYTES] += size
     if happens(w, w.resets):
         reset_both_ends(w, place[0])
@@ -301,7 +303,8 @@ cdef void close_end(world_t* w, uint32_t number, uint8_t end, uint8_t kind) noex
     if flow.first != NULL and flow.first.kind == SIM_DIAL:
         flow_clear(flow)                    # the dial never arrived, so cancel it
     elif kind == SIM_RESET:
-        forward_reset(w, number, 1 - end, kind)
+        # Linux closes a connection in order if the process has read everything.
+        forward_reset(w, number, 1 - end, SIM_END if pipe.answered else SIM_RESET)
     elif pipe.open[1 - end] or not pipe.known[1]:
         forward(w, number, 1 - end, kind, NULL)
     pipe_release(w, number)
@@ -314,7 +317,7 @@ cdef void close_stream(world_t* w, uint32_t node, uint32_t stream) noexcept nogi
 
 
 cdef void drop_streams(world_t* w, uint32_t node) noexcept nogil:
-    """Reset the open streams of a process that ended, if its host is still up."""
+    """End the open streams of a process that ended, if its host is still up."""
     cdef uint32_t at, number
     if w.nodes[node].pipes == NULL:
         return

@@ -50,6 +50,7 @@ cdef struct pipe_t:             # one stream; end 0 opened it
     bint[2] known               # whether that end's core has a stream ID for it
     bint[2] mute                # that end sends nothing any more
     bint opened                 # the dialing end knows that the connection is established
+    bint answered               # the dialed end has written
     uint32_t on_the_way         # scheduled events that refer to this pipe
     bint used
 

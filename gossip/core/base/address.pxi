@@ -22,6 +22,17 @@ cdef inline bint addr_same_ip(const addr_t* a, const addr_t* b) noexcept nogil:
     return a.len == b.len and memcmp(a.ip, b.ip, a.len) == 0
 
 
+cdef bint addr_is_loopback(const addr_t* a) noexcept nogil:
+    """Whether an unmapped address is in 127.0.0.0/8 or ::/120. Istio's sidecar dials from ::6."""
+    cdef int i
+    if a.len == 4:
+        return a.ip[0] == 127
+    for i in range(15):
+        if a.ip[i] != 0:
+            return False
+    return True
+
+
 cdef inline bint addr_from(slice_t ip, uint16_t port, addr_t* out) noexcept nogil:
     """Fills in an address from wire bytes. Returns False unless `ip` has 4 or 16 bytes."""
     memset(out, 0, sizeof(addr_t))

@@ -134,10 +134,10 @@ cdef void on_stream_failed(swim_t* s, const session_t* session, bint refused) no
     dial_failed(s, session, refused)
 
 
-cdef bint on_watch_stream(swim_t* s, uint32_t stream, bint said) noexcept nogil:
-    """A stream has ended, or received bytes (`said`). Returns whether it is a watch connection,
-    which has no session."""
-    return watch_over(s, stream, said)
+cdef bint on_watch_stream(swim_t* s, uint32_t stream, WatchEnd how) noexcept nogil:
+    """A stream has ended, or received bytes. Returns whether it is a watch connection, which has no
+    session."""
+    return watch_over(s, stream, how)
 
 
 cdef void on_leave(swim_t* s) noexcept nogil:
@@ -164,6 +164,8 @@ cdef bint on_timer(swim_t* s, const timer_t* timer) noexcept nogil:
     """A timer has fired. Returns whether it was a feature's."""
     if timer.kind == TIMER_PROBE_AGAIN:
         probe_again(s)
+    elif timer.kind == TIMER_CONNECTION_PROBE:
+        connection_probe_tick(s)
     elif timer.kind == TIMER_EXCUSE:
         row_at(s, <uint32_t>timer.ref).flags &= ~MEMBER_EXCUSED
     elif timer.kind == TIMER_HEAL:

@@ -137,7 +137,46 @@ cdef bint wants_turn(void* context, const member_t* row, uint32_t index) noexcep
 cdef bint wants_early_gossip(void* context, const member_t* row, uint32_t index) noexcept nogil:
     """Whether a member is a target for an early round: it is up and has not had the update yet."""
     cdef swim_t* s = <swim_t*>context
+    if is_past_grace(s, row):
+        return False
     return is_up(row) and index != s.self_row and row.told <= s.early_turn
+
+
+cdef bint wants_early_gossip_elsewhere(void* context, const member_t* row,
+                                       uint32_t index) noexcept nogil:
+    return (wants_early_gossip(context, row, index)
+            and not is_on_refusing_machine(<swim_t*>context, row))
+
+
+cdef void include_next_neighbor(swim_t* s, uint32_t* chosen, uint32_t count) noexcept nogil:
+    """Make the next member on the ring one of the destinations. Random gossip misses a member now
+    and then, but news that every node passes along the ring reaches them all."""
+    cdef const member_t* row
+    cdef uint32_t at
+    for at in range(s.neighbours.found.count):
+        row = row_at(s, s.neighbours.found.rows[at])
+        if row.identity == NULL or row.state != STATE_ALIVE or is_on_refusing_machine(s, row):
+            continue
+        if not is_among(chosen, count, row.number):
+            chosen[0] = row.number
+        return
+
+
+cdef uint32_t early_targets(swim_t* s, uint32_t wanted, uint32_t* chosen) noexcept nogil:
+    """Choose the destinations of an early round. If all are on machines that refuse datagrams, they
+    may have been killed together, so a member elsewhere is added."""
+    cdef uint32_t count = table_random(&s.table, &s.rng, wanted, wants_early_gossip, s, chosen)
+    cdef uint32_t i
+    if count == 0 or count == INDIRECT_CHECKS_MAX:
+        return count
+    if s.crashes.tells_neighbor:
+        s.crashes.tells_neighbor = False
+        include_next_neighbor(s, chosen, count)
+    for i in range(count):
+        if not is_on_refusing_machine(s, row_at(s, chosen[i])):
+            return count
+    count += table_random(&s.table, &s.rng, 1, wants_early_gossip_elsewhere, s, &chosen[count])
+    return count
 
 
 cdef uint32_t least_recently_gossiped(swim_t* s, uint32_t wanted, uint32_t* chosen) noexcept nogil:
@@ -173,7 +212,7 @@ cdef uint32_t gossip_targets(swim_t* s, int64_t nodes, uint32_t* chosen) noexcep
     cdef uint32_t wanted = <uint32_t>min(nodes, <int64_t>INDIRECT_CHECKS_MAX)
     cdef uint32_t count = 0
     if s.early_rounds and not (layer_queued(s) and s.table.order_count <= TURNS_MAX):
-        count = table_random(&s.table, &s.rng, wanted, wants_early_gossip, s, chosen)
+        count = early_targets(s, wanted, chosen)
         if count:
             return count
     if not s.settings.early_gossip and not layer_queued(s):

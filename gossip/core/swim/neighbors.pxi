@@ -38,6 +38,20 @@ cdef bint ring_consider(nearest_t* ring, uint32_t row, uint32_t distance) noexce
     return True
 
 
+cdef inline bint ring_consider_remote(const swim_t* s, nearest_t* ring,
+                                      const member_t* row) noexcept nogil:
+    """Returns whether the member has become the nearest one on another machine."""
+    cdef uint32_t distance = ring_distance(s, row)
+    if ring.has_remote and distance >= ring.remote_distance:
+        return False
+    if not member_can(row, CAN.connection_probes) or is_on_this_machine(s, row):
+        return False
+    ring.has_remote = True
+    ring.remote = row.number
+    ring.remote_distance = distance
+    return True
+
+
 cdef bint add_neighbor(swim_t* s, const member_t* row) noexcept nogil:
     """Consider a member that has come up. Returns whether it is among the nearest."""
     cdef neighbors_t* neighbours = &s.neighbours
@@ -47,6 +61,9 @@ cdef bint add_neighbor(swim_t* s, const member_t* row) noexcept nogil:
     if row.number < neighbours.at:           # the running search has passed it
         ring_remove(&neighbours.so_far, row.number)
         ring_consider(&neighbours.so_far, row.number, ring_distance(s, row))
+        ring_consider_remote(s, &neighbours.so_far, row)
+    if ring_consider_remote(s, &neighbours.found, row):
+        neighbours.searches += 1
     ring_remove(&neighbours.found, row.number)
     if not ring_consider(&neighbours.found, row.number, ring_distance(s, row)):
         return False
@@ -65,10 +82,12 @@ cdef void search_neighbors(swim_t* s) noexcept nogil:
             return
         neighbours.changed = False
         neighbours.so_far.count = 0
+        neighbours.so_far.has_remote = False
     for i in range(neighbours.at, end):
         row = row_at(s, i)
         if row.identity != NULL and is_up(row) and i != s.self_row:
             ring_consider(&neighbours.so_far, i, ring_distance(s, row))
+            ring_consider_remote(s, &neighbours.so_far, row)
     s.work -= (end - neighbours.at) * <int64_t>WORK_ROW
     neighbours.at = end if end < s.table.used else 0
     if neighbours.at == 0:

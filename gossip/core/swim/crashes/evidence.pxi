@@ -8,7 +8,8 @@
 # others can reach it, before it is marked as failed. A member that refutes is behind such a
 # firewall: its refusals are ignored for a while, and only timeouts count against it.
 #
-# refusals.pxi decides which refusals start a probe, and how a helper reacts.
+# refusals.pxi decides which refusals start a probe, and how a helper reacts. connection_probe.pxi
+# has the one case in which no datagram needs to be refused.
 
 cdef enum:                        # flags: which traffic the probe's target has refused
     REFUSED_DATAGRAM = 1
@@ -17,19 +18,59 @@ cdef enum:                        # flags: which traffic the probe's target has 
 cdef int64_t NEVER_NS = INT64_MAX
 
 
+cdef inline bint target_refused(const probe_t* probe) noexcept nogil:
+    if probe.by_connection:
+        return probe.refusals & REFUSED_STREAM != 0
+    return probe.refusals == REFUSED_DATAGRAM | REFUSED_STREAM
+
+
+cdef uint32_t watched_remote_row(swim_t* s) noexcept nogil:
+    """A member on another machine to which this node has an open watch connection; or NONE."""
+    cdef const member_t* row
+    cdef int at
+    for at in range(WATCHED_MAX):
+        row = remote_end_of(s, &s.crashes.watches[at])
+        if row != NULL and is_up(row):
+            return row.number
+    return NONE
+
+
+cdef uint32_t required_helper(swim_t* s) noexcept nogil:
+    """Helpers on this machine share its firewall, so their refusals prove little about a target on
+    another machine. Returns a member elsewhere that can confirm them. Returns NONE if no such
+    member is known to run, or if the target has closed a watch connection."""
+    if addr_same_ip(&s.probe.address, &s.address):
+        return NONE
+    if closed_watch_of(s, &s.probe.address) != NULL:
+        return NONE
+    return watched_remote_row(s)
+
+
+cdef bint helpers_confirm(swim_t* s) noexcept nogil:
+    """Whether no helper has reached the probe's target, and at least one was refused too. Otherwise
+    the refusals could come from a firewall on this node's side."""
+    cdef const probe_t* probe = &s.probe
+    if probe.nackers < probe.helpers:
+        return False
+    if s.table.order_count == 2 and s.heal.missing == 0:
+        return True                          # this pool has never had a helper
+    if probe.helpers == 0 and addr_same_ip(&probe.address, &s.address):
+        return True                          # the refusals come from this node's own machine
+    if probe.nacks_refused == 0:
+        return False
+    return probe.nacked_remotely or required_helper(s) == NONE
+
+
 cdef bint target_crashed(swim_t* s) noexcept nogil:
-    """Whether the probe's target has crashed: it refused both UDP and TCP, and no helper could
-    reach it. At least one helper must have been refused too; otherwise the refusals could come from
-    a firewall on this node's side. That condition is skipped in a pool that has only ever had two
-    members, since it has no helpers. It is also skipped if no helper is left and the target has
-    this node's IP address, since the refusals then come from this node's own machine."""
     cdef const probe_t* probe = &s.probe
     cdef const member_t* row = row_at(s, probe.row)
-    return (probe.phase == PROBE_INDIRECT and probe.refusals == REFUSED_DATAGRAM | REFUSED_STREAM
-            and probe.nackers >= probe.helpers and s.settings.crash_evidence
-            and (probe.nacks_refused > 0 or (s.table.order_count == 2 and s.heal.missing == 0)
-                 or (probe.helpers == 0 and addr_same_ip(&probe.address, &s.address)))
-            and row.identity == probe.target and not row.flags & MEMBER_EXCUSED)
+    if not s.settings.crash_evidence or probe.phase != PROBE_INDIRECT:
+        return False
+    if row.identity != probe.target or row.flags & MEMBER_EXCUSED:
+        return False
+    if sidecar_may_refuse(s, row) and not probe.by_connection:
+        return False
+    return target_refused(probe) and helpers_confirm(s)
 
 
 cdef bint is_go_member(swim_t* s, const addr_t* address) noexcept nogil:
@@ -52,6 +93,8 @@ cdef void count_nacker(swim_t* s, bint refused) noexcept nogil:
     if is_go_member(s, &s.source):
         refused = True                       # a Go member cannot detect refusals
         probe.nacks_late = True
+    if not addr_same_ip(&s.source, &s.address):
+        probe.nacked_remotely = True
     if probe.nackers < INDIRECT_CHECKS_MAX:
         probe.nacked_by[probe.nackers] = nacker
         probe.nackers += 1
@@ -83,8 +126,17 @@ cdef void hasten_failure(swim_t* s, member_t* row) noexcept nogil:
         return
     suspicion.grace_ns = max(s.settings.probe_timeout_ns // CRASH_GRACE_PART,
                              2 * tried_ns, gossip_round_trip_ns(s, row))
+    if not s.probe.refusals & REFUSED_DATAGRAM:        # the evidence is weaker
+        suspicion.grace_ns = max(suspicion.grace_ns, s.settings.probe_timeout_ns // 2)
     suspicion.crashed_ns = s.now_ns + suspicion.grace_ns
     timers_rearm(&s.timers, suspicion.timer, suspicion_deadline(suspicion))
+
+
+cdef inline bint is_past_grace(const swim_t* s, const member_t* row) noexcept nogil:
+    """Whether a member was reported as crashed, and has not refuted in the shortest grace."""
+    if row.state != STATE_SUSPECT or not row.flags & MEMBER_ACCUSED:
+        return False
+    return s.now_ns - row.state_change_ns > s.settings.probe_timeout_ns // CRASH_GRACE_PART
 
 
 cdef bint extend_grace_after_stall(swim_t* s, suspicion_t* suspicion) noexcept nogil:
@@ -101,6 +153,7 @@ cdef void handle_crash_suspicion(swim_t* s, member_t* row, int verdict) noexcept
     """Handle a suspect claim that says that a member, or this node, has crashed."""
     if verdict == VERDICT_SUSPECT or verdict == VERDICT_CONFIRM:
         row.flags |= MEMBER_ACCUSED
+        record_crash_report(s, row)
     if verdict == VERDICT_SUSPECT or verdict == VERDICT_REFUTE:
         gossip_urgently(s)
 
@@ -111,6 +164,8 @@ cdef uint8_t cause_of(swim_t* s, member_t* row, const claim_t* claim) noexcept n
     if claim.cause == CAUSE_CRASHED or (claim.cause == CAUSE_UNKNOWN
                                         and row.flags & MEMBER_ACCUSED):
         row.flags |= MEMBER_ACCUSED
+        record_crash_report(s, row)
+        s.crashes.tells_neighbor = True
         gossip_urgently(s)
         return CAUSE_CRASHED
     return CAUSE_SILENT if claim.cause == CAUSE_SILENT else CAUSE_UNKNOWN

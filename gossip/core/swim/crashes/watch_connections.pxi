@@ -8,6 +8,7 @@ cdef enum Watch:               # the response to a watch request, in the ack of 
     WATCH_UNKNOWN              # not supported: the peer closes the connection as usual
     WATCH_HELD
     WATCH_LATER                # retry later; also sent before a planned shutdown
+    WATCH_PROXIED              # held, and the connection came through a sidecar
 
 
 cdef enum:                     # values of the same field in a TCP ping
@@ -94,10 +95,13 @@ cdef uint8_t accept_watcher(swim_t* s, const session_t* session, slice_t name) n
     watch = watcher_slot_for(s, row_at(s, row))
     if watch == NULL:
         return WATCH_LATER
-    watch_end(s, watch)
+    watch_end_with_goodbye(s, watch)
     watch.member = identity_retain(row_at(s, row).identity)
     watch.stream = session.stream
     watch.held = True
+    set_proxied(s, watch, came_through_sidecar(s, &session.peer, row_at(s, row)))
+    if watch.proxied and member_can(row_at(s, row), CAN.connection_probes):
+        return WATCH_PROXIED
     return WATCH_HELD
 
 
@@ -113,14 +117,24 @@ cdef void send_watch_goodbye(swim_t* s, const watch_t* watch) noexcept nogil:
         stream_seal(&s.envelope, s.opened, writer_slice(&writer), &command.bytes)
 
 
+cdef bint expects_goodbye(swim_t* s, const watch_t* watch) noexcept nogil:
+    """Whether the member at the other end takes a close without a goodbye as a sign of a crash."""
+    cdef uint32_t row = row_watched(s, watch)
+    if not is_own_watch(s, watch):
+        return True
+    return row != NONE and member_can(row_at(s, row), CAN.connection_probes)
+
+
+cdef void watch_end_with_goodbye(swim_t* s, watch_t* watch) noexcept nogil:
+    if watch.held and expects_goodbye(s, watch):
+        send_watch_goodbye(s, watch)
+    watch_end(s, watch)
+
+
 cdef void watches_end(swim_t* s) noexcept nogil:
-    """Close all watch connections. Watchers are notified first, so that they do not suspect a
-    crash."""
     cdef int i
     for i in range(WATCHES):
-        if s.crashes.watches[i].held and not is_own_watch(s, &s.crashes.watches[i]):
-            send_watch_goodbye(s, &s.crashes.watches[i])
-        watch_end(s, &s.crashes.watches[i])
+        watch_end_with_goodbye(s, &s.crashes.watches[i])
 
 
 # --- the watching side --------------------------------------------------------------------------
@@ -130,8 +144,9 @@ cdef bint watch_answered(swim_t* s, const session_t* session, uint8_t answer) no
     cdef watch_t* watch = watch_find(s, session.stream)
     if watch == NULL:
         return False                         # the member is no longer one of the nearest neighbors
-    if answer == WATCH_HELD and not session.ended:
+    if answer in (WATCH_HELD, WATCH_PROXIED) and not session.ended:
         watch.held = True
+        set_proxied(s, watch, answer == WATCH_PROXIED)
         return True
     watch_pause(s, watch, INT64_MAX if answer == WATCH_UNKNOWN else watch_again(s))
     return False

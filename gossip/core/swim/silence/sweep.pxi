@@ -72,15 +72,6 @@ cdef bint same_few_answer(const sweep_t* sweep) noexcept nogil:
     return 0 < sweep.survivors <= sweep.count // 3 and sweep.answered == sweep.survivors
 
 
-cdef bint is_on_this_machine(swim_t* s, const member_t* row) noexcept nogil:
-    cdef addr_t own, address
-    if row.identity == NULL:
-        return False
-    identity_addr_t(s.identity, &own)
-    identity_addr_t(row.identity, &address)
-    return addr_same_ip(&own, &address)
-
-
 cdef uint32_t count_on_this_machine(swim_t* s, const uint32_t* rows, uint32_t count) noexcept nogil:
     cdef uint32_t index, found = 0
     for index in rows[:count]:

@@ -23,6 +23,7 @@ RULES = f"""table ip mesh {{
         meta l4proto tcp redirect to :{INBOUND}
     }}
 }}"""
+FORWARDING = set()  # asyncio refers only weakly to the task of a half-closed connection
 
 
 async def copy(reader, writer):
@@ -47,6 +48,9 @@ async def dial(address, source):
 
 
 async def forward(source, ports, reader, writer):
+    task = asyncio.current_task()
+    FORWARDING.add(task)
+    task.add_done_callback(FORWARDING.discard)
     name = writer.get_extra_info("socket").getsockopt(socket.SOL_IP, SO_ORIGINAL_DST, 16)
     host, port = socket.inet_ntoa(name[4:8]), int.from_bytes(name[2:4])
     with closing(writer), suppress(OSError):

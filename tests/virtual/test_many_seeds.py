@@ -89,3 +89,47 @@ async def test_a_separate_pool_at_the_end_of_400_seeds_is_dialed(world, port):
     assert hosts[-1] in dialed
     assert len(dialed) <= 10
     assert not report.failed
+
+
+async def hosts_dialed(monkeypatch, names, members, reached=bool):
+    """Joins through `names`, of which each takes longer to resolve than the one before."""
+    dialed = []
+
+    async def resolve(seed):
+        await asyncio.sleep([*names].index(seed.host))
+        return [gossip.Address(host, 7946) for host in names[seed.host]]
+
+    async def dial(address, _):
+        dialed.append(address.host)
+        await asyncio.sleep(0.01)
+        return False
+
+    monkeypatch.setattr("gossip._runtime.join.joiner.resolve", resolve)
+    joiner = Joiner("me", 7946, frozenset(), False, dial)
+    await joiner.attempt(
+        [*names], None, reached, SimpleNamespace(up_at=lambda it: it.host in members)
+    )
+    return dialed
+
+
+IPV4 = [f"10.0.0.{number}" for number in range(1, 41)]
+IPV6 = [f"fd00::{number}" for number in range(1, 41)]
+
+
+@pytest.mark.parametrize("used", [IPV4, IPV6], ids=["ipv4", "ipv6"])
+@gossip.sim.test(seeds=1)
+async def test_the_unused_family_of_a_dual_stack_name_is_skipped(world, monkeypatch, used):
+    dialed = await hosts_dialed(monkeypatch, {"web": IPV6 + IPV4}, used[:-1])
+    assert dialed[8:] == used[-1:]
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_family_with_further_machines_is_dialed(world, monkeypatch):
+    dialed = await hosts_dialed(monkeypatch, {"web": IPV4 + IPV6[:2]}, IPV4)
+    assert dialed[8:] == IPV6[:2]
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_few_seeds_are_all_dialed_although_one_resolves_late(world, monkeypatch):
+    names = {"here": IPV4[:1], "there": IPV4[1:2]}
+    assert await hosts_dialed(monkeypatch, names, IPV4) == IPV4[:2]

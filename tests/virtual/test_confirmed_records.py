@@ -3,6 +3,7 @@
 import asyncio
 import random
 import time
+from unittest.mock import Mock
 
 import pytest
 
@@ -117,3 +118,48 @@ async def test_a_malformed_response_confirms_nothing(world):
         assert 0 <= records.confirm(response, time.monotonic_ns()) <= 1024
     assert records.unconfirmed(records.index, 0) == (1, [])
     assert records.fault() is None
+
+
+@gossip.sim.test(seeds=1)
+async def test_concurrent_calls_of_spread_share_their_requests(world, monkeypatch, caplog):
+    other, writer = await state_pool(world, 2)
+    block_udp(world, writer, [other])
+    driver = writer.node._driver
+    request = Mock(wraps=driver.request_over_tcp)
+    monkeypatch.setattr(driver, "request_over_tcp", request)
+
+    async def write(number):
+        await asyncio.sleep(number / 20_000)
+        writer.node.state.shared[str(number)] = b"1"
+        await writer.node.state.spread()
+        assert str(number) in other.node.state.shared
+
+    await asyncio.gather(*map(write, range(200)))
+    assert request.call_count <= 10
+    assert "has confirmed" not in caplog.text
+
+
+@gossip.sim.test(seeds=1)
+async def test_each_call_of_spread_waits_three_seconds_for_an_answer(world):
+    other, writer = await state_pool(world, 2)
+    world.block([writer], [other])
+
+    async def write(delay):
+        await asyncio.sleep(delay)
+        began = world.now
+        writer.node.state.shared[str(delay)] = b"1"
+        await writer.node.state.spread()
+        return world.now - began
+
+    assert await asyncio.gather(write(0), write(0.7)) == pytest.approx([3, 3], abs=0.2)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_missing_confirmation_does_not_fail_the_leave(world, caplog):
+    other, writer = await state_pool(world, 2)
+    world.block([writer], [other])
+    writer.node.state.shared["key"] = b"1"
+    began = world.now
+    await writer.node.leave(timeout=3)
+    assert world.now - began < 3.1
+    assert "no member has confirmed 1 shared record," in caplog.text

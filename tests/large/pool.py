@@ -18,6 +18,13 @@ from tests.support.waiting import stall
 WORKERS_PER_MACHINE = 8
 WAIT_SECONDS = 120
 SPARE_GIGABYTES = 1.5
+# The checkout comes last in the path, so that it does not hide an installed or released package.
+PROGRAM = f"""
+import sys
+sys.path.append({str(Path(__file__).resolve().parents[2])!r})
+from {worker.__name__} import main
+main()
+"""
 
 
 class Aborted(Exception):
@@ -106,7 +113,7 @@ class Pool:
         if release not in self._parents:
             path = {"PYTHONPATH": str(site_of(release))} if release else {}
             self._parents[release] = subprocess.Popen(
-                [sys.executable, "-P", worker.__file__, self._folder],
+                [sys.executable, "-P", "-c", PROGRAM, self._folder],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 text=True,

@@ -18,6 +18,7 @@ import time
 from pathlib import Path
 
 import gossip
+from tests.support.waiting import repeat
 
 PAGES = [f"page-{number}" for number in range(2000)]
 
@@ -49,7 +50,8 @@ class Worker:
                 if is_first:
                     await self._call_each_page()
                 self.record("started", seconds=seconds, processor=time.process_time())
-                await self._call_until(asyncio.create_task(stop.wait()))
+                stopped = asyncio.create_task(stop.wait())
+                await repeat(self._begin_calls, until=stopped, every=random.uniform(0.9, 1.1))
                 await asyncio.gather(*self._calls)
             watching.cancel()
         self.record("stopped")
@@ -70,14 +72,12 @@ class Worker:
         for first in range(0, len(PAGES), 100):
             await asyncio.gather(*map(self._call, PAGES[first : first + 100]))
 
-    async def _call_until(self, stopped):
-        while not stopped.done():
-            rate = float((self._folder / "rate").read_text() or 0)
-            for page in random.choices(PAGES, k=int(rate + random.random())):
-                call = asyncio.create_task(self._call(page))
-                self._calls.add(call)
-                call.add_done_callback(self._calls.discard)
-            await asyncio.wait([stopped], timeout=random.uniform(0.5, 1.5))
+    async def _begin_calls(self):
+        rate = float((self._folder / "rate").read_text() or 0)
+        for page in random.choices(PAGES, k=int(rate + random.random())):
+            call = asyncio.create_task(self._call(page))
+            self._calls.add(call)
+            call.add_done_callback(self._calls.discard)
 
     async def _call(self, page):
         began = time.monotonic()
@@ -115,7 +115,3 @@ def main():
             run_child(Path(sys.argv[1]), **json.loads(line))
         print(pid, flush=True)
     os.killpg(0, signal.SIGKILL)  # so no worker outlives the run, however that ends
-
-
-if __name__ == "__main__":
-    main()

@@ -1,6 +1,7 @@
 """A task that has swallowed its cancellation is cancelled again, and a clean-up is not."""
 
 import asyncio
+import sys
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from functools import partial
 
@@ -8,7 +9,7 @@ import pytest
 
 import gossip.sim
 from gossip._app.execution.wrappers import in_own_context
-from gossip._app.tasks.clean_up import swallowing_tasks
+from gossip._app.tasks.clean_up import Cancellations, _Cancellation
 from gossip._app.tasks.keys import Keys
 from tests.app.fleet import DEVICES, forever, pool_with, problems, stats
 from tests.app.pool import Pool, on
@@ -103,12 +104,42 @@ async def in_an_unknown_awaitable():
     await Opaque()
 
 
+async def after_its_loop():
+    with suppress(asyncio.CancelledError):
+        while True:
+            await asyncio.wait_for(forever(), 1000)
+    await forever()
+
+
+async def in_a_second_loop():
+    await swallow_one()
+    while True:
+        await forever()
+
+
+async def before_a_return_from_its_loop():
+    while True:
+        if not await swallow_one():
+            await forever()
+            return
+
+
+async def beside_a_child_that_is_not_cancelled_yet():
+    async def heartbeat():
+        while True:
+            await asyncio.sleep(0)
+
+    async with asyncio.TaskGroup() as group:
+        group.create_task(heartbeat())
+        await in_finally()
+
+
 # Tasks that go on working.
 
 
 async def swallows():
-    await swallow_one()
-    await forever()
+    for step in swallow_one, forever:
+        await step()
 
 
 async def swallows_inside_try():
@@ -120,7 +151,8 @@ async def swallows_inside_try():
 
 
 async def swallows_in_a_loop_condition():
-    while await swallows():
+    steps = [forever, swallow_one]
+    while not await steps.pop()():
         with suppress(OSError):
             await fail()
 
@@ -172,19 +204,21 @@ each_way = pytest.mark.parametrize(
 )
 
 
-async def some_turns():
-    for _ in range(10):
+async def some_turns(count=10):
+    for _ in range(count):
         await asyncio.sleep(0)
 
 
-async def is_cancelled_again(work):
+async def is_cancelled_again(work, turns=10):
     before = asyncio.all_tasks()
     task = asyncio.create_task(work)
-    await some_turns()
+    await some_turns(turns)
     task.cancel()
+    cancellations = Cancellations()
+    cancellations.record(task)
     await some_turns()
     assert not task.done()
-    found = swallowing_tasks(task)
+    found = cancellations.swallowing_tasks()
     while others := asyncio.all_tasks() - before:
         for each in others:
             each.cancel()
@@ -206,8 +240,39 @@ async def is_cancelled_again(work):
         in_an_unknown_awaitable,
     ],
 )
-async def test_a_clean_up_is_recognized(way, body):
+async def test_a_clean_up_is_recognized_even_inside_the_cancelled_loop(way, body, monkeypatch):
+    monkeypatch.setattr(_Cancellation, "_is_back_in_loop", lambda cancellation: True)
     assert not await is_cancelled_again(way(body))
+
+
+@each_way
+@pytest.mark.parametrize(
+    "body",
+    [
+        after_its_loop,
+        in_a_second_loop,
+        before_a_return_from_its_loop,
+        beside_a_child_that_is_not_cancelled_yet,
+    ],
+)
+async def test_plain_code_outside_the_cancelled_loop_counts_as_a_clean_up(way, body):
+    async def in_a_loop():
+        for _ in range(2):
+            await way(body)
+
+    assert not await is_cancelled_again(in_a_loop())
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 12), reason="`wait_for` drops no cancellation")
+async def test_a_cancellation_that_wait_for_drops_before_the_loop_is_recognized():
+    async def send():
+        pass
+
+    async def consume():
+        await asyncio.wait_for(send(), 1000)
+        await forever()
+
+    assert await is_cancelled_again(consume(), turns=1)
 
 
 @each_way
@@ -246,6 +311,24 @@ async def test_a_task_that_is_not_cancelled_again_is_stuck(world, body, cancel_a
     for seconds in 2.2, 60:
         await asyncio.sleep(seconds)
         assert [code for code, _ in problems(old)] == ["task-stuck"]
+
+
+@pytest.mark.parametrize("work", [forever, swallows])
+@story
+async def test_plain_code_after_a_caught_cancellation_runs_to_its_end(world, work):
+    flushed = []
+
+    async def consume():
+        with suppress(asyncio.CancelledError):
+            await work()
+        for _ in range(15):
+            await asyncio.sleep(1)
+        flushed.append(True)
+
+    old = await start_moving(world, consume)
+    moving = stats(old)["stopping"]
+    await asyncio.sleep(26)
+    assert len(flushed) == moving
 
 
 @story

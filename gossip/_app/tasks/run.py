@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from gossip._app import limits
+from gossip._app.tasks.clean_up import Cancellations
 from gossip._io.randomness import rng
 
 
@@ -35,6 +36,7 @@ class Run:
         dropped_at: the value of `Ownership.dropped_at` when the task was last started.
         task: None between two attempts, and after the user's code has returned.
         timer: ends the state DELAYED. While STOPPING, it starts `canceller`.
+        cancellations: where the task was cancelled; None unless it may be cancelled again.
         canceller: cancels the task again if it has swallowed its cancellation.
         short_attempts: how many attempts in a row have ended early. It sets the restart delay.
         failures: how many attempts have failed since the task last recovered.
@@ -47,6 +49,7 @@ class Run:
     dropped_at: float = 0.0
     task: asyncio.Task[bool] | None = None
     timer: asyncio.TimerHandle | None = None
+    cancellations: Cancellations | None = None
     canceller: asyncio.Task[None] | None = None
     short_attempts: int = 0
     failures: int = 0

@@ -10,6 +10,7 @@ import sys
 import time
 
 import gossip
+from gossip._app import limits
 
 
 def write(event, **fields):
@@ -35,6 +36,8 @@ def reported(code):
 
 
 async def main(source, name, host, *seeds):
+    # Six moves may each wait this long for a swallowed cancellation, and a test has 60 s.
+    limits.LONG_WAIT_SECONDS = 2.0
     gossip.App = ReportingApp
     page = {"print": lambda key, text: write("message", key=key, text=text)}
     exec(source, page)

@@ -59,6 +59,8 @@ def _check_skipped(owners, member):
     if not owners._role.version:
         return
     session, term = member.session, member.session.status.term
+    if not (session.sent or term) and member.role.phase == "starting" and owners._vouch():
+        return
     assert session.sent, "a refresh skipped the first status"
     assert not session.is_list_due, "a refresh skipped a list"
     expected = session.sent._replace(

@@ -3,9 +3,10 @@
     python -m bench.reports.fleet_costs simulated 1000   # twelve services, in virtual time
     python -m bench.reports.fleet_costs scoped 1000      # one real worker; a twelfth is its scope
     python -m bench.reports.fleet_costs unscoped 1000    # the same, but all share its topics
+    python -m bench.reports.fleet_costs burst 1000       # unscoped, without a key: all dial at once
 
 The real worker has a key, and 1,024 as its soft limit of descriptors. Its peers are real nodes in
-a second process, which know only the worker, and dial it at once. The members of other scopes are
+a second process, which know only the worker, and dial it. The members of other scopes are
 only rows of its member table.
 """
 
@@ -28,6 +29,8 @@ from typing import Any
 import gossip
 import gossip.sim
 from gossip._core import capability_bit, encode_message
+from gossip._link import limits
+from gossip._link.handshake_queue import HandshakeQueue
 from gossip._serf.channel_tag import scope_digest
 from gossip._serf.tags import CHANNELS, encode_tags
 from gossip.blocking.process_node import shared_config
@@ -137,8 +140,13 @@ def _megabytes() -> float:
 async def peers(count: int) -> None:
     """Prints the ports of its nodes, reads the worker's port, and ends with its input."""
     _set_descriptor_limit(None)
+    # Nodes that knew the whole pool would spread their push/pulls with the worker over minutes.
+    vars(limits)["INTRODUCE_SECONDS"] = SECONDS_MAX
     nodes = [await _node(f"peer-{number}", max_members=2).start() for number in range(count)]
+    handshakes = HandshakeQueue()  # the nodes share one loop, so they need one queue
     for node in nodes:
+        assert node._links is not None
+        node._links.dialer._outbound = handshakes
         await node.topic("news").__aenter__()
     print(*(node.address.port for node in nodes), flush=True)
     worker = _alive("worker", int(await asyncio.to_thread(input)), "own")
@@ -149,7 +157,6 @@ async def peers(count: int) -> None:
 
 
 async def real(size: int, in_scope: int) -> dict[str, float]:
-    os.environ["GOSSIP_KEY"] = base64.b64encode(gossip.generate_key()).decode()
     importlib.import_module("gossip._tls.pool_tls")  # its memory does not depend on the pool
     _set_descriptor_limit(1024)
     command = sys.executable, "-m", "bench.reports.fleet_costs", "peers", str(in_scope)
@@ -206,7 +213,10 @@ def main(form: str, size: int) -> None:
         return
     if form == "simulated":
         figures = simulated(size)
+    elif form == "burst":
+        figures = asyncio.run(real(size, size))
     else:
+        os.environ["GOSSIP_KEY"] = base64.b64encode(gossip.generate_key()).decode()
         in_scope = {"scoped": size // SERVICES, "unscoped": size}[form]
         figures = asyncio.run(real(size, in_scope))
     for name, value in figures.items():

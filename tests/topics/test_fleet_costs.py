@@ -21,7 +21,7 @@ def test_no_service_pays_for_the_topics_of_another(monkeypatch):
 @pytest.mark.slow
 @pytest.mark.sockets(runs=1)
 def test_a_worker_accepts_a_burst_of_300_dials():
-    command = sys.executable, "-m", "bench.reports.fleet_costs", "unscoped", "300"
+    command = sys.executable, "-m", "bench.reports.fleet_costs", "burst", "300"
     output = subprocess.check_output(command, cwd=ROOT, text=True)
     figures = dict(line.split(": ") for line in output.splitlines())
     assert int(figures["connections"]) == 300

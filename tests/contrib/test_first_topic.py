@@ -1,6 +1,8 @@
 """When the node of a process opens its connections for topics."""
 
 import asyncio
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
@@ -39,6 +41,32 @@ def test_the_first_publish_connects_and_counts_the_listeners(listener, shared):
         assert connections(shared.get()) == 0
         assert [shared.get().topic("news").publish(data) for data in (b"1", b"2")] == [1, 1]
         assert [news.get(timeout=SECONDS_MAX).data for _ in range(2)] == [b"1", b"2"]
+
+
+COMMAND = """
+import atexit, os, sys, gossip
+from gossip._topics import limits
+
+limits.CONFIRM_SECONDS = 60
+node = gossip.ProcessNode(name="b", bind=sys.argv[1], seeds=[sys.argv[2]], key=bytes(range(32)))
+news = node.get().topic("news")
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "end",
+    [
+        "news.publish(b'once')",
+        "news.publish(b'once'); os._exit(0)",
+        "atexit.register(news.publish, b'once')",
+    ],
+)
+def test_the_only_message_of_a_command_arrives(end):
+    with blocking_node("a", topics=True, key=bytes(range(32))) as a, a.topic("news") as news:
+        command = sys.executable, "-c", COMMAND + end, f"{a.address.host}:0", str(a.address)
+        subprocess.run(command, check=True, timeout=2 * SECONDS_MAX)
+        assert news.get(timeout=SECONDS_MAX).data == b"once"
 
 
 async def test_another_thread_waits_for_the_connections_of_an_asyncio_node():

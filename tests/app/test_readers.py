@@ -196,3 +196,14 @@ async def test_each_change_of_a_long_handover_waits_for_short_reports(world):
     async with steady_reports(pool, 0.3, every=1) as results:
         await on(worker, keep_changing())
     assert {*results} == {True}
+
+
+@pytest.mark.parametrize("delay", [0.02, 0.08])
+@once
+async def test_entries_cross_a_slow_link_beside_steady_reports(world, delay):
+    pool, stays, stops = await start(world, site(None), 2)
+    world.network(delay=(delay, delay))
+    async with steady_reports(pool, 1) as results:
+        await pool.stop(stops)
+    assert len(stays.views) == len(KEYS)
+    assert False not in results

@@ -19,6 +19,9 @@ from math import inf
 from gossip._app import limits
 from gossip._app.context import AppContext
 
+_RETRY_SECONDS = 3 * limits.REFUSED_SECONDS
+_MOVE_RETRY_SECONDS = 0.5  # a refused batch comes again after a pause and two round trips
+
 
 class Readers:
     """The readers of one dict. Use it only on the node's loop.
@@ -62,10 +65,10 @@ class Readers:
         finally:
             del self._began[reader]
 
-    def may_change(self) -> bool:
+    def may_change(self, retry_within: float = _RETRY_SECONDS) -> bool:
         """Whether a change that a call waits for may be made now. The change waits for the readers
         that began within the last `_brief` seconds, and for at most that long. Meanwhile new
-        readers are held back."""
+        readers are held back, until `retry_within` seconds after the last attempt."""
         now = self._now()
         is_closed = now < self._closed_until
         if not is_closed:  # the earlier changes are done
@@ -75,7 +78,7 @@ class Readers:
         # If this change must wait, hold new readers back, so that its retry can succeed. If they
         # are held back already, extend that, because more changes may follow.
         if not is_free or is_closed:
-            self._closed_until = now + 3 * limits.REFUSED_SECONDS
+            self._closed_until = max(self._closed_until, now + retry_within)
         return is_free
 
     def _has_waited_enough(self, now: float) -> bool:
@@ -105,16 +108,20 @@ class Readers:
             self._waits.pop(limits.READER_MOVE_SECONDS, None)
             return True
         if self._is_urgent():
-            return self.may_change()
-        return self._may_change_within(limits.READER_MOVE_SECONDS, hold_back_after)
+            return self.may_change(_MOVE_RETRY_SECONDS)
+        return self._may_change_within(
+            limits.READER_MOVE_SECONDS, hold_back_after, _MOVE_RETRY_SECONDS
+        )
 
     def may_expire(self) -> bool:
         if not self._began:
             self._waits.pop(limits.READER_EXPIRY_SECONDS, None)
             return self.may_change()
-        return self._may_change_within(limits.READER_EXPIRY_SECONDS, self._brief)
+        return self._may_change_within(limits.READER_EXPIRY_SECONDS, self._brief, _RETRY_SECONDS)
 
-    def _may_change_within(self, patience: float, hold_back_after: float) -> bool:
+    def _may_change_within(
+        self, patience: float, hold_back_after: float, retry_within: float
+    ) -> bool:
         """Whether a change that is not urgent may be made now.
 
         Returns True if no reader runs. Otherwise the change waits for up to `patience` seconds, and
@@ -129,9 +136,9 @@ class Readers:
             since = now
         self._waits[patience], waited = (since, now), now - since
         if waited >= patience or not self._began:
-            return self.may_change()
+            return self.may_change(retry_within)
         if waited >= hold_back_after and now < min(self._began.values()) + self._brief:
-            self.may_change()
+            self.may_change(retry_within)
         return False
 
     @staticmethod

@@ -210,3 +210,20 @@ async def test_a_warm_cache_gets_no_threads_for_a_stall_of_some_keys(world):
     await asyncio.sleep(4.95)
     assert worker.most == THREADS
     await gets
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_new_cache_gets_no_threads_if_the_database_stalls_during_its_loads(
+    world, monkeypatch
+):
+    def load(_, key):
+        time.sleep((0.01, 0.02, 0.05, 0.1, 0.2)[key % 5])
+        if time.monotonic() > stalls_at:
+            time.sleep(max(0, stalls_at + 4 - time.monotonic()))
+        return key
+
+    monkeypatch.undo()  # the real bounds
+    [worker] = await Pool(world, with_cache(load, timeout=10)).add()
+    stalls_at = time.monotonic() + 0.305
+    assert await get_all(worker, range(200)) == [*range(200)]
+    assert worker.most == limits.LOAD_THREADS

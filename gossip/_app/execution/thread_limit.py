@@ -140,7 +140,9 @@ class ThreadLimit:
         durations = sorted(self._durations, reverse=True)
         slow = durations[len(durations) // 32]  # the longest, apart from outliers
         if now - self._progress_at > 2 * slow:  # the loads have stalled, or are of a slower kind
-            return needed_if_cold if self._runs_first_slow_loads(now) else 0
+            # Loads that a stall has stopped were not yet slow when the last load ended.
+            were_slow = age >= now - self._progress_at + slow / 2
+            return needed_if_cold if were_slow and self._runs_first_slow_loads(now) else 0
         # A past stall of the database also leaves long durations. So trust them only as far as the
         # running loads are slow, too.
         slow = min(slow, 2 * age)

@@ -44,3 +44,11 @@ def test_the_kernel_tells_the_length_of_a_backlog():
         for length in range(4):
             assert backlog._length([listener]) == length
             clients.enter_context(socket.create_connection(listener.getsockname()))
+
+
+@pytest.mark.sockets(runs=1)
+def test_the_kernel_tells_the_length_of_the_backlog_of_a_unix_socket():
+    with socket.create_server("", family=socket.AF_UNIX) as listener, ExitStack() as clients:
+        for length in range(4):
+            assert backlog._length([listener]) == length
+            clients.enter_context(socket.socket(socket.AF_UNIX)).connect(listener.getsockname())

@@ -143,7 +143,9 @@ def test_a_handler_that_calls_its_predecessor_is_not_wrapped(tmp_path):
         ("no signal", 3, True),
     ],
 )
-async def test_only_a_second_signal_cuts_a_stop_in_a_thread_short(form, cancellations, is_finished):
+async def test_only_a_second_signal_cuts_a_stop_in_a_thread_short(
+    monkeypatch, form, cancellations, is_finished
+):
     async def program():
         async def step():
             for _ in range(cancellations):
@@ -161,8 +163,54 @@ async def test_only_a_second_signal_cuts_a_stop_in_a_thread_short(form, cancella
         await asyncio.wait([task])
 
     finished = []
+    monkeypatch.setattr("gossip._host.signals._SAME_SIGNAL_SECONDS", 0)
     signal.signal(signal.SIGTERM, ignore)
     thread = threading.Thread(target=asyncio.run, args=[program()])
     thread.start()
     await asyncio.to_thread(thread.join)
     assert bool(finished) == is_finished
+
+
+@pytest.mark.parametrize("cancels_again", [True, False], ids=["at once", "end of asyncio.run"])
+def test_one_signal_by_sigwait_may_cancel_a_stop_twice(monkeypatch, cancels_again):
+    async def step():
+        for _ in range(20):
+            await asyncio.sleep(0)
+        finished.append(True)
+
+    async def program():
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+        count_signals()
+        task = asyncio.create_task(run_to_end(step))
+        await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.sleep(0)
+        if cancels_again:
+            task.cancel()
+            await asyncio.wait([task])
+
+    finished = []
+    monkeypatch.setattr("gossip._host.signals._SAME_SIGNAL_SECONDS", 60 if cancels_again else 0)
+    thread = threading.Thread(target=asyncio.run, args=[program()])
+    thread.start()
+    thread.join()
+    assert finished
+
+
+def test_a_signal_that_a_blocking_program_has_survived_is_not_the_first(monkeypatch):
+    signal.signal(signal.SIGTERM, ignore)
+    count_signals()
+    send()
+    monkeypatch.setattr(signals, "seconds_since_last", lambda: 31)
+    signal.signal(signal.SIGTERM, end_program)
+    assert not is_cut_short(send)
+
+
+def test_a_handler_works_again_when_faulthandler_has_restored_it():
+    signal.signal(signal.SIGTERM, end_program)
+    count_signals()
+    faulthandler.register(signal.SIGTERM, sys.__stderr__)
+    count_signals()
+    faulthandler.unregister(signal.SIGTERM)
+    with pytest.raises(SystemExit):
+        send()

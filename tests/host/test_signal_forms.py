@@ -199,11 +199,10 @@ def test_one_signal_by_sigwait_may_cancel_a_stop_twice(monkeypatch, cancels_agai
 
 def test_a_signal_that_a_blocking_program_has_survived_is_not_the_first(monkeypatch):
     signal.signal(signal.SIGTERM, ignore)
-    count_signals()
-    send()
-    monkeypatch.setattr(signals, "seconds_since_last", lambda: 31)
-    signal.signal(signal.SIGTERM, end_program)
-    assert not is_cut_short(send)
+    monkeypatch.setattr("gossip._host.signals._SURVIVED_SECONDS", 0.01)
+    with blocking_node("a"):
+        send()
+        asyncio.run(until(lambda: not is_cut_short(end_program)))
 
 
 def test_a_handler_works_again_when_faulthandler_has_restored_it():

@@ -93,3 +93,13 @@ def test_a_machine_whose_firewall_rejects_what_it_sends_for_a_second_fails_no_me
     pool.engine.heal()
     pool.run(10 * SECOND)
     assert failures(pool) == set()
+
+
+def test_a_member_without_watch_connections_is_confirmed_by_a_helper_elsewhere(seed):
+    pool, ((sender, *_), _, (victim,)) = pool_of([16, 3, 1], seed)
+    pool.submit(victim, lambda core, now: core.short(now) or 0)  # it closes them with a goodbye
+    pool.run(10 * MILLISECOND)
+    pool.kill(victim)
+    pool.submit(sender, lambda core, now: core.send(b"node-%d" % victim, b"hello", False, now))
+    pool.run(200 * MILLISECOND)
+    assert (sender, victim) in failures(pool)

@@ -20,9 +20,9 @@ class Pool(Solo):
     refuses = True  # whether connections to the target are refused
 
     @classmethod
-    def make(cls, *, target=NEW, helper=NEW, source="10.0.1.2", tcp=False):
+    def make(cls, *, target=NEW, helper=NEW, source="10.0.1.2", tcp=False, watches=0):
         cannot = () if tcp else ("sends_tcp_packets",)
-        pool = cls.start(crash_evidence=1, gossip_interval_ns=0, cannot=cannot)
+        pool = cls.start(crash_evidence=1, gossip_interval_ns=0, cannot=cannot, watches=watches)
         pool.helper = pool.join("helper", helper)
         pool.target = pool.join("target", target)
         pool.target.answers = False
@@ -179,3 +179,25 @@ def test_refusals_that_no_sidecar_can_have_caused_count_at_once(source, tcp):
     pool = Pool.make(source=source, tcp=tcp)
     refuse_everything(pool)
     assert pool.crashes_after(5 * MILLISECOND) == 1
+
+
+def test_a_sidecar_is_forgotten_when_all_watch_connections_are_direct():
+    pool = Pool.make(source="127.0.0.6", tcp=True, watches=1)
+    pool.target.answers = True
+    pool.dial(wire.ping(9, b"self", Watch=1, SourceNode=b"target"))
+    pool.run_for(2500 * MILLISECOND)
+    refuse_everything(pool)
+    assert pool.crashes_after(5 * MILLISECOND) == 1
+
+
+def test_the_news_of_a_crash_always_goes_to_the_next_neighbor():
+    told = []
+    for seed in range(1, 6):
+        solo = Solo.start(seed=seed, early_gossip=1)
+        solo.members(60)
+        solo.run_for(10 * SECOND)
+        solo.forget()
+        solo.hear(wire.dead(b"peer-0", 1, b"peer-1", Cause=1))
+        solo.run_for(MILLISECOND)
+        told.append({packet.ip for packet in solo.packets("dead")})
+    assert len(set.intersection(*told)) == 1

@@ -137,8 +137,6 @@ cdef bint wants_turn(void* context, const member_t* row, uint32_t index) noexcep
 cdef bint wants_early_gossip(void* context, const member_t* row, uint32_t index) noexcept nogil:
     """Whether a member is a target for an early round: it is up and has not had the update yet."""
     cdef swim_t* s = <swim_t*>context
-    if is_past_grace(s, row):
-        return False
     return is_up(row) and index != s.self_row and row.told <= s.early_turn
 
 

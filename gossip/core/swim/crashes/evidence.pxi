@@ -132,13 +132,6 @@ cdef void hasten_failure(swim_t* s, member_t* row) noexcept nogil:
     timers_rearm(&s.timers, suspicion.timer, suspicion_deadline(suspicion))
 
 
-cdef inline bint is_past_grace(const swim_t* s, const member_t* row) noexcept nogil:
-    """Whether a member was reported as crashed, and has not refuted in the shortest grace."""
-    if row.state != STATE_SUSPECT or not row.flags & MEMBER_ACCUSED:
-        return False
-    return s.now_ns - row.state_change_ns > s.settings.probe_timeout_ns // CRASH_GRACE_PART
-
-
 cdef bint extend_grace_after_stall(swim_t* s, suspicion_t* suspicion) noexcept nogil:
     """Restart a suspect's grace period if this process was stalled when the period ended, because
     the refutation may still be unread in the socket. Returns whether it was restarted."""

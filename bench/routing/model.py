@@ -10,6 +10,7 @@ import argparse
 import heapq
 import random
 from collections.abc import Callable
+from functools import partial
 from itertools import count
 from math import inf
 from statistics import mean
@@ -38,6 +39,10 @@ class _Response(NamedTuple):
     status: int
     seconds: float
     delay: float = 0.0
+
+
+def _end_body(caller: Endpoints, endpoint: Endpoint, *_: object) -> None:
+    caller.record_end(endpoint)
 
 
 class _Run:
@@ -100,6 +105,8 @@ class _Run:
         else:
             response = serve(number, instance, fault)
 
+        if response.status == 200:
+            self._after(response.seconds, caller.record_emptiness, endpoint, fault == "200")
         if response.status >= 500:
             record_end = caller.record_error
         elif response.status >= 400:
@@ -107,7 +114,7 @@ class _Run:
         elif row.stream:
             seconds = min(response.seconds, 0.005 * self._draw.lognormvariate(0, 0.7))
             self._after(seconds, caller.record_headers, endpoint, request, self._now + seconds)
-            record_end = caller.record_error if fault == "break" else caller.record_end
+            record_end = caller.record_error if fault == "break" else partial(_end_body, caller)
         else:
             record_end = caller.record_response
         self._after(response.seconds, record_end, endpoint, request, self._now + response.seconds)
@@ -133,7 +140,9 @@ class _Run:
         heapq.heapreplace(self._free_at[instance], free_at)
         if row.zones and instance % 3 != caller % 3:
             delay += 0.001
-        return _Response(500 if luck > 1 - row.errors else 200, delay + work + waiting, delay)
+        return _Response(
+            500 if luck > 1 - row.errors else row.status, delay + work + waiting, delay
+        )
 
 
 def measure(rule: type[Endpoints], row: Row, seeds: int) -> Result:

@@ -14,6 +14,7 @@ class Row(NamedTuple):
     seconds: float = 120
     work: float = 0.05  # the mean seconds of a request
     sigma: float = 0  # of log-normal work; 0 for a gamma distribution
+    status: int = 200  # of a request whose work was done
     stream: bool = False  # the headers come before the work
     polls: int = 0  # long polls that each caller keeps open
     weights: tuple[int, ...] = ()
@@ -91,4 +92,6 @@ ROWS = {
     "30 % are 500, gateway": _gateway(load=0.6, errors=0.3),
     "30 % are cache hits": _gateway(load=0.9, cached=0.3, seconds=60),
     "streams, 200 then breaks": Row(instances=3, stream=True, fault="break"),
+    "only 404, 503": Row(instances=3, status=404, fault="503"),
+    "only 404, ten times slower": Row(status=404, fault="slow"),
 }

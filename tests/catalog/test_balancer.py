@@ -272,20 +272,20 @@ async def test_one_success_gives_an_instance_that_answered_404_its_share_again(w
         assert (await shares(balancer, 50))[1] > 0.3
 
 
-async def call_for(balancer, seconds_at):
-    with next(balancer.attempts("web")) as attempt:
-        await asyncio.sleep(seconds_at(attempt.address.port))
-    return attempt.address.port
-
-
 @pytest.mark.parametrize(
-    ("quick", "others", "share"), [(0.009, 0.08, 1 / 3), (0.011, 0.2, 1), (0.009, 0.065, 1)]
+    ("instances", "empty", "share"), [(3, [], 1), (3, [1, 2, 3], 1), (3, [1], 1 / 3), (2, [1], 0.5)]
 )
 @gossip.sim.test(seeds=1)
-async def test_only_an_instant_instance_is_held_to_its_share(world, quick, others, share):
-    async with balanced(world, 1, 2, 3) as (_, balancer):
-        seconds_at = {1: quick, 2: others, 3: others}.get
-        ports = [await call_for(balancer, seconds_at) for _ in range(300)]
+async def test_a_quick_instance_is_preferred_unless_it_alone_answers_empty(
+    world, instances, empty, share
+):
+    async with balanced(world, *range(1, instances + 1)) as (services, _):
+        balancer, ports = HttpBalancer(services), []
+        for _ in range(300):
+            with next(balancer.http_attempts("web", False, None, None)) as attempt:
+                ports.append(port := attempt.address.port)
+                await asyncio.sleep(0.002 if port == 1 else 0.08)
+                attempt.is_repeated_for(200, is_empty=port in empty)
         assert ports[100:].count(1) / 200 == pytest.approx(share, abs=0.1)
 
 
@@ -293,7 +293,8 @@ async def test_only_an_instant_instance_is_held_to_its_share(world, quick, other
 async def test_one_waiting_request_is_only_load_in_a_service_with_long_requests(world):
     async with balanced(world, 1) as (services, balancer):
         await shares(balancer, 40)
-        await call_for(balancer, lambda _: 0.3)
+        with next(balancer.attempts("web")):
+            await asyncio.sleep(0.3)
         with ExitStack() as stack:
             begin(stack, balancer)
             await services.register("web", id="2", port=2)

@@ -39,6 +39,8 @@ BAD_IN_0_7 = {
     "ten times slower, 1 of 2": 0.17,
     "ten times slower, 2 of 3": 0.25,
     "fast 404, 1 of 2": 98.99,
+    "only 404, 503": 0.98,
+    "only 404, ten times slower": 0.01,
 }
 """The percentage of bad requests with the rule of 0.7.0; in the other rows it is 0."""
 
@@ -53,6 +55,7 @@ GOALS = {
 QUICK = (
     *("hangs (10 s)", "long polls, 503", "fast 404, 1 of 3", "fast 200, 1 of 5"),
     *("streams, 200 then breaks", "2 % wait 3 s, 3 instances", "30 % are 500, gateway"),
+    *("only 404, 503", "only 404, ten times slower"),
 )
 """One row for each part of the rule."""
 

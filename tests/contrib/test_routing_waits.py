@@ -103,6 +103,17 @@ async def test_the_address_of_the_only_worker_is_tried_for_15_seconds_after_its_
         assert "no instance" in str((await site.send("POST", "/sleep/0")).result)
 
 
+@each_client
+@gossip.sim.test(seeds=1)
+async def test_the_callers_timeout_ends_the_wait_for_the_next_worker(world, kind):
+    async with site_of(world, kind) as site:
+        await keep_only_the_first(site)
+        await end_node(site, "web-0")
+        error, _, seconds = await site.send("POST", "/sleep/13", timeout=2)
+        assert isinstance(error, site.client.timed_out)
+        assert seconds == pytest.approx(2, abs=0.1)
+
+
 @gossip.sim.test(seeds=1)
 async def test_a_crashed_worker_is_not_tried_beside_another_instance(world):
     async with site_of(world, "aiohttp", instances=2) as site:

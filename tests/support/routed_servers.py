@@ -39,6 +39,8 @@ class Site:
                 await self.proceed.wait()
             case "/first-503" if len(self.seen) == 1:
                 return web.Response(status=503)
+            case "/empty":
+                return web.Response()
             case "/reset":
                 request.transport.abort()
                 return web.Response()

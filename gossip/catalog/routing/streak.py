@@ -7,6 +7,10 @@ from dataclasses import dataclass
 CHANCE = 0.0001
 """A streak is blamed on its endpoint if the probability of a coincidence is below this."""
 
+LENGTH_MAX = 32
+"""A share never reaches 1, so without this limit an endless streak would be unusual even if every
+endpoint had one."""
+
 
 @dataclass(slots=True)
 class Streak:
@@ -16,7 +20,7 @@ class Streak:
     share: float = 0.0
 
     def extend(self) -> None:
-        self.length += 1
+        self.length = min(self.length + 1, LENGTH_MAX)
         self.share += (1 - self.share) / 16
 
     def reset(self) -> None:

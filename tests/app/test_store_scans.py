@@ -3,6 +3,7 @@
 import asyncio
 import os
 import random
+from functools import partial
 
 import pytest
 
@@ -14,7 +15,7 @@ from gossip._app.ownership.view import Servers, seed_of
 from gossip._store import limits
 from gossip._store.model import ModelEngine, model_at
 from tests.app import disruptions
-from tests.app.counters import SPACE, URL, count, counter, each_is, entries
+from tests.app.counters import SPACE, URL, count, counter, each_is, entries, stored
 from tests.app.fleet import Fleet
 from tests.app.pool import Pool, on, story_test
 
@@ -48,8 +49,8 @@ def site(app, worker):
     worker.pages = pages
 
 
-async def start(world, size=5):
-    pool = Pool(world, site)
+async def start(world, size=5, declare=site):
+    pool = Pool(world, declare)
     first, *_ = await pool.add(size)
     await asyncio.sleep(2)
     await asyncio.gather(*(count(first, [key]) for key in KEYS))
@@ -146,6 +147,59 @@ async def test_the_next_member_scans_if_the_first_fails(world, monkeypatch, scan
     await all_loaded(pool, within=10)
 
 
+async def fail_during_a_scan(pool, monkeypatch, scanners, fault):
+    """Kills a worker. The one that then scans is killed too, or its store hangs from then on.
+    Returns the healthy workers."""
+    first, *others, last = by_rank(pool)
+    slow_scans(monkeypatch, 0.5)
+    scanners.clear()
+    pool.kill(last)
+    await pool.world.until(lambda: scanners, step=0.01)
+    await asyncio.sleep(0.1)
+    assert scanners == [first.name]
+    assert any(sorted(each.views) != keys_of(pool, each) for each in others)
+    if fault == "kill":
+        pool.kill(first)
+    else:
+        model_at(URL).fail(fault, first.name)
+    return others
+
+
+@pytest.mark.parametrize("fault", ["hang", pytest.param("kill", marks=pytest.mark.slow)])
+@once
+async def test_entries_expire_although_a_scan_fails(world, monkeypatch, scanners, fault):
+    pool = await start(world, 6, partial(counter, expire_after=5))
+    healthy = await fail_during_a_scan(pool, monkeypatch, scanners, fault)
+    keys = {key for each in healthy for key in keys_of(pool, each)}
+    assert stored() == each_is(1, KEYS)
+    await world.until(lambda: keys.isdisjoint(dict(stored())), within=12, step=0.5)
+    model_at(URL).heal()
+    await world.until(lambda: not stored(), within=20, step=0.5)
+
+
+def with_tasks(app, worker):
+    counter(app, worker)
+    worker.started = []
+
+    @app.task(keys=worker.views)
+    async def watch(key):
+        worker.started.append(key)
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize("fault", ["kill", pytest.param("hang", marks=pytest.mark.slow)])
+@once
+async def test_each_entry_gets_one_task_although_a_scan_fails(world, monkeypatch, scanners, fault):
+    def have_their_tasks(workers):
+        return all(sorted(each.started) == keys_of(pool, each) for each in workers)
+
+    pool = await start(world, 6, with_tasks)
+    healthy = await fail_during_a_scan(pool, monkeypatch, scanners, fault)
+    await world.until(lambda: have_their_tasks(healthy), within=5, step=0.1)
+    model_at(URL).heal()
+    await world.until(lambda: have_their_tasks(pool.workers.values()), within=20, step=0.1)
+
+
 async def beside_a_stalled_scan(world):
     """Returns a worker that lacks some entries, and all its keys."""
     pool = await start(world)
@@ -221,6 +275,32 @@ async def test_a_member_corrects_its_statement_that_it_has_named_all_keys(world,
         await pool.add()
     second.host.process.context.run(late[0].on_all_named, "w0", False, False)
     second.host.process.context.run(late[0]._app.notify)
+    await all_loaded(pool, within=2)
+
+
+@pytest.mark.parametrize("pause", [0, 1])
+@once
+async def test_a_newcomer_finds_the_entries_of_a_worker_that_had_no_successor(world, pause):
+    """Both workers stop. The newcomer meets only the one that still runs a call."""
+
+    def with_a_slow_call(app, worker):
+        counter(app, worker)
+
+        @app.function()
+        async def export(_: str = "") -> None:
+            await asyncio.sleep(5)
+
+        worker.export = export
+
+    pool = await start(world, 2, with_a_slow_call)
+    slow, quick = pool.workers.values()
+    call = on(slow, slow.export.at(slow.name))
+    await asyncio.sleep(0.1)
+    stop = asyncio.ensure_future(pool.stop(slow))
+    await asyncio.sleep(pause)
+    await pool.stop(quick)
+    await pool.add()
+    await asyncio.gather(call, stop)
     await all_loaded(pool, within=2)
 
 

@@ -13,19 +13,21 @@ import ssl
 import pytest
 
 import gossip
-from gossip._core import encode_message
+from gossip._core import capability_bit, encode_message
 from gossip._link import frames
 from gossip._link import limits as link_limits
 from gossip._link.frames import Hello, frame
 from gossip._tls.pool_tls import PoolSSLContext
 from gossip._topics import limits
 from tests.support.nodes import SECONDS_MAX, blocking_node, serf_node, stranger
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.sockets
 
 
 KEY = bytes(range(32))
 ON = {"topics": True, "silence_timeout": 0}  # a busy machine makes no member silent
+NO_GOSSIP = ON | {"gossip_nodes": 0, "probe_interval": 1000.0, "push_pull_interval": 0}
 
 
 @pytest.fixture(autouse=True)
@@ -206,23 +208,41 @@ def test_an_async_on_gap_is_awaited_without_asyncio(wrapped, monkeypatch):
         assert gaps.get(timeout=SECONDS_MAX) == "reloaded"
 
 
+def tell_of(node, to, **fields):
+    claim = {"Incarnation": 1, "Node": node.name, "Port": node.address.port}
+    claim |= {"Addr": socket.inet_aton(node.address.host), "Meta": b""}
+    claim |= {"Vsn": bytes(node.member(node.name).versions)} | fields
+    with stranger() as gossiper:
+        gossiper.sendto(encode_message("alive", claim), tuple(to.address))
+
+
 async def test_a_member_that_was_not_told_who_has_topics_is_told(monkeypatch):
     """As after a join through a Go member, which passes no abilities on."""
     monkeypatch.setattr(link_limits, "INTRODUCE_SECONDS", 0.05)
-    mute = ON | {"gossip_nodes": 0, "probe_interval": 1000.0, "push_pull_interval": 0}
-    async with serf_node("a", **mute) as new, serf_node("b", **mute) as elder:
+    async with serf_node("a", **NO_GOSSIP) as new, serf_node("b", **NO_GOSSIP) as elder:
         gap = asyncio.Event()
         elder.topic("news").publish(b"so its connection is told as a gap")
         async with new.topic("news", on_gap=gap.set):
-            with stranger() as gossiper:
-                for node, to, more in ((elder, new, {}), (new, elder, {"Can": 0x7F})):
-                    claim = {"Incarnation": 1, "Node": node.name, "Port": node.address.port}
-                    claim |= {"Addr": socket.inet_aton(node.address.host), "Meta": b""}
-                    claim |= {"Vsn": bytes(node.member(node.name).versions)} | more
-                    gossiper.sendto(encode_message("alive", claim), tuple(to.address))
+            tell_of(elder, new)
+            tell_of(new, elder, Can=0x7F)
             await asyncio.wait_for(gap.wait(), SECONDS_MAX)
         for node in new, elder:
             await node.close()  # without gossip, a leave would wait for its timeouts
+
+
+async def test_an_idle_member_that_was_not_told_who_has_topics_is_told():
+    """As after a join through a Go member. No missing connection shows that here."""
+    async with (
+        serf_node("a", **NO_GOSSIP | {"topics": None}) as new,
+        serf_node("b", **NO_GOSSIP) as elder,
+        elder.topic("news"),
+    ):
+        tell_of(elder, new)
+        tell_of(new, elder, Can=capability_bit("topics") | capability_bit("lazy_topics"))
+        await until(lambda: new._require_open().core.can(b"b", "topics"))
+        assert await asyncio.to_thread(new.topic("news").publish, b"first") == 1
+        for node in new, elder:
+            await node.close()
 
 
 async def test_the_first_message_after_a_later_join_arrives():

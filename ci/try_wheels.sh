@@ -56,7 +56,7 @@ for wheel in dist/gossip_core-*-musllinux*_x86_64.whl; do
     "$tools/python" -m zipfile --extract "$wheel" "$here/site-linked"
 done
 for extension in "$here"/site-linked/gossip/{,_native/}*.so; do
-    errors=$(musl-ldd "$extension" 2>&1 > /dev/null) || true
+    errors=$(/lib/ld-musl-x86_64.so.1 --list "$extension" 2>&1 > /dev/null) || true
     if grep --invert-match ': _\?Py\w*: symbol not found$' <<< "$errors"; then exit 1; fi
 done
 

@@ -1,6 +1,8 @@
 """Tests of a site that freeze or shift the clock."""
 
 import asyncio
+import subprocess
+import sys
 import threading
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
@@ -169,3 +171,21 @@ def test_a_tick_refills_a_limit_in_all_workers_of_the_process(frozen):
         assert all(first.take(key, 1000) and not second.take(key) for key in "abcd")
         tick(clock, 3700)
         assert all(second.take(key, 1000) and not first.take(key) for key in "abcd")
+
+
+TAKES_AFTER_A_TICK = """
+import time_machine, gossip.blocking
+site = gossip.blocking.App("site")
+logins = site.limit("logins", 1, per=3600, timeout=30)
+with gossip.blocking.Node() as node, site.run(node), time_machine.travel(0, tick=False) as clock:
+    assert logins.take("ada")
+    clock.shift(3700)
+    print(bool(logins.take("ada")))
+"""
+
+
+def test_a_tick_refills_no_limit_if_patches_are_turned_off(monkeypatch):
+    need("time_machine")
+    monkeypatch.setenv("GOSSIP_PATCH", "0")
+    command = sys.executable, "-c", TAKES_AFTER_A_TICK  # this process may have the wrappers already
+    assert subprocess.check_output(command, text=True, timeout=60) == "False\n"

@@ -160,7 +160,6 @@ def test_a_child_of_celery_leaves_although_it_runs_no_exit_handlers():
     assert end_of(CELERY_CHILD) is gossip.MemberLeft
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "steps", ["job_success", "job_retry", "job_failure exception", "exception job_failure"]
 )

@@ -111,6 +111,16 @@ async def after_its_loop():
     await forever()
 
 
+async def after_another_function_named_wait_for():
+    async def wait_for(task):
+        await task
+        await forever()
+
+    with suppress(asyncio.CancelledError):
+        await wait_for(asyncio.create_task(asyncio.sleep(0)))
+    await forever()
+
+
 async def in_a_second_loop():
     await swallow_one()
     while True:
@@ -250,6 +260,7 @@ async def test_a_clean_up_is_recognized_even_inside_the_cancelled_loop(way, body
     "body",
     [
         after_its_loop,
+        after_another_function_named_wait_for,
         in_a_second_loop,
         before_a_return_from_its_loop,
         beside_a_child_that_is_not_cancelled_yet,

@@ -14,7 +14,7 @@ import pytest
 import gossip
 from tests.support.processes import need
 
-pytestmark = [pytest.mark.sockets, pytest.mark.slow, pytest.mark.usefixtures("gossip_isolated")]
+pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("gossip_isolated")]
 
 DJANGO = """
 import asyncio, threading, gossip, django
@@ -80,6 +80,7 @@ def run(tmp_path):
     return run
 
 
+@pytest.mark.slow
 def test_django_calls_until_a_request_comes_and_then_serves_all_on_one_node(run, tmp_path):
     views = """
         from django.http import HttpResponse
@@ -118,6 +119,7 @@ def test_django_calls_until_a_request_comes_and_then_serves_all_on_one_node(run,
     assert run(DJANGO, program).count("gossip has no key") == 1
 
 
+@pytest.mark.slow
 def test_django_closes_the_connections_of_loads_and_they_need_few_threads(run):
     program = """
         used, threads = [], set()
@@ -145,6 +147,7 @@ def test_django_closes_the_connections_of_loads_and_they_need_few_threads(run):
     run(DJANGO, program)
 
 
+@pytest.mark.slow
 def test_in_a_test_of_django_functions_see_its_transaction_and_no_job_runs(run):
     program = """
         from django.test.utils import setup_test_environment
@@ -248,7 +251,9 @@ def test_function(prepare, again):
     ("tests", "command", "result"),
     [
         pytest.param(UNITTEST, "django test", "Ran 6 tests", id="django"),
-        pytest.param(PYTEST, "pytest -p gossip.sim.plugin", "2 passed", id="pytest"),
+        pytest.param(
+            PYTEST, "pytest -p gossip.sim.plugin", "2 passed", id="pytest", marks=pytest.mark.slow
+        ),
     ],
 )
 def test_what_a_test_of_django_leaves_in_limits_and_caches_ends_and_that_of_its_class_stays(
@@ -269,6 +274,7 @@ def test_what_a_test_of_django_leaves_in_limits_and_caches_ends_and_that_of_its_
     assert result in run(program)
 
 
+@pytest.mark.slow
 def test_under_flask_each_function_load_and_job_has_a_context_of_its_own(run):
     program = """
         import gossip.contrib.flask, gossip.contrib.limits, limits
@@ -311,6 +317,7 @@ def test_under_flask_each_function_load_and_job_has_a_context_of_its_own(run):
     assert run(FLASK, program, INIT_APP, checks).count("gossip has no key") == 1
 
 
+@pytest.mark.slow
 def test_flask_names_a_wrong_setting_and_does_not_warn_in_debug_mode(run):
     program = """
         from gossip.contrib.flask import init_app, node
@@ -331,6 +338,7 @@ def test_flask_names_a_wrong_setting_and_does_not_warn_in_debug_mode(run):
     assert "no key" not in run(FLASK, program)
 
 
+@pytest.mark.slow
 def test_flask_without_blinker_is_told_to_install_it(run):
     program = """
         import sys
@@ -343,6 +351,7 @@ def test_flask_without_blinker_is_told_to_install_it(run):
     assert run(FLASK, program).strip().endswith(" blinker")
 
 
+@pytest.mark.slow
 def test_a_forked_child_starts_a_node_of_its_own(run):
     program = """
         import os
@@ -361,6 +370,7 @@ def test_a_forked_child_starts_a_node_of_its_own(run):
     run(FLASK, INIT_APP, program)
 
 
+@pytest.mark.slow
 def test_an_async_function_that_runs_when_the_worker_ends_can_still_query(run, tmp_path):
     (tmp_path / "urls.py").write_text("urlpatterns = []")
     program = """
@@ -390,6 +400,7 @@ def test_an_async_function_that_runs_when_the_worker_ends_can_still_query(run, t
     assert "dropped" in log
 
 
+@pytest.mark.slow
 def test_a_test_of_flask_keeps_its_own_pool_when_it_runs_a_live_server(run, tmp_path):
     program = """
         import urllib.request
@@ -408,6 +419,7 @@ def test_a_test_of_flask_keeps_its_own_pool_when_it_runs_a_live_server(run, tmp_
     assert not (tmp_path / "real").exists()
 
 
+@pytest.mark.slow
 def test_a_server_without_the_wrapped_method_is_served_from_the_first_request(run):
     program = """
         import sys, types
@@ -450,6 +462,7 @@ def test_a_setting_turns_all_patches_off_and_none_is_in_the_standard_library(run
     run(FLASK, before, INIT_APP, after)
 
 
+@pytest.mark.slow
 def test_werkzeugs_server_starts_a_node_that_was_made_before_its_import(run):
     program = """
         import gossip, socketserver
@@ -466,6 +479,7 @@ def test_werkzeugs_server_starts_a_node_that_was_made_before_its_import(run):
     assert "served" in run(program)
 
 
+@pytest.mark.slow
 def test_gunicorns_master_is_no_member_and_outlives_a_replacement_that_cannot_start(run):
     need("gunicorn")
     program = """
@@ -504,6 +518,7 @@ def test_gunicorns_master_is_no_member_and_outlives_a_replacement_that_cannot_st
     assert [f"worker {age} knows 1" in log for age in (1, 2, 3)] == [True, False, True]
 
 
+@pytest.mark.slow
 def test_a_child_of_multiprocessing_leaves(run):
     program = """
         import multiprocessing
@@ -519,6 +534,7 @@ def test_a_child_of_multiprocessing_leaves(run):
     run(FLASK, patient, INIT_APP, program)
 
 
+@pytest.mark.slow
 def test_djangos_deploy_check_asks_for_a_key(run):
     program = """
         from django.core import checks
@@ -560,6 +576,7 @@ def test_each_application_of_a_test_of_flask_gets_a_new_node_and_is_the_context(
     run(FLASK, program)
 
 
+@pytest.mark.slow
 def test_under_gevent_the_nodes_thread_wakes_callers_and_greenlets_that_wait_to_log(run):
     need("gevent")
     patch = """

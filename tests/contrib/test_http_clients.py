@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import inspect
 import multiprocessing
 import os
 import socket
@@ -10,12 +11,14 @@ from contextlib import aclosing
 from functools import cache, partial
 from itertools import cycle
 
+import httpx
 import pytest
 
 import gossip
 from gossip.catalog import blocking
 from gossip.catalog.routing.endpoints import Endpoints
 from gossip.contrib.aiohttp import middleware
+from gossip.contrib.httpx import Transport
 from tests.support import catalog_nodes
 from tests.support.certificates import certificate
 from tests.support.nodes import SLOW_ENOUGH, blocking_node
@@ -332,3 +335,10 @@ async def test_a_response_that_is_never_closed_is_load_only_until_it_is_collecte
         await client.client.send(client.client.build_request("GET", "http://web/"), stream=True)
         gc.collect()
         assert load() == 0
+
+
+def test_the_transport_has_the_defaults_of_httpx():
+    ours = inspect.signature(Transport).parameters
+    plain = inspect.signature(httpx.HTTPTransport).parameters
+    for name in "verify", "http1", "http2", "local_address", "socket_options":
+        assert ours[name].default == plain[name].default, name

@@ -141,8 +141,10 @@ async def test_calls_stay_exclusive_while_one_worker_lacks_the_option(world):
     await asyncio.sleep(0.1)
     stop = asyncio.create_task(pool.stop(other))
     await asyncio.sleep(1)
-    await caller.call(key=key)
-    assert last.done()
+    # The two responses come from different workers, so they may arrive in either order.
+    _, seconds = await timed(caller.call(key=key))
+    assert seconds > 3.9  # the rest of the last call
+    assert await last == other.name
     await stop
     await asyncio.sleep(1)
     assert len({*await asyncio.gather(caller.call(1), caller.call(1))}) == 2

@@ -1,5 +1,6 @@
 """The small forms of `bench/reports/fleet_costs.py`."""
 
+import os
 import subprocess
 import sys
 
@@ -22,7 +23,8 @@ def test_no_service_pays_for_the_topics_of_another(monkeypatch):
 @pytest.mark.sockets(runs=1)
 def test_a_worker_accepts_a_burst_of_300_dials():
     command = sys.executable, "-m", "bench.reports.fleet_costs", "burst", "300"
-    output = subprocess.check_output(command, cwd=ROOT, text=True)
+    path = f"{os.environ['PYTHONPATH']}:{ROOT}"  # the tested package first, then `bench`
+    output = subprocess.check_output(command, env=os.environ | {"PYTHONPATH": path}, text=True)
     figures = dict(line.split(": ") for line in output.splitlines())
     assert int(figures["connections"]) == 300
     assert int(figures["descriptors below 1,024"]) < 50

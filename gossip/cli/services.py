@@ -11,6 +11,7 @@ import click
 
 from gossip._admin.service_list import list_services
 from gossip._util.text import counted, one_line
+from gossip.catalog import Catalog
 from gossip.cli import _options
 from gossip.cli._agentless_fallback import LocalPool, call_agent_or_node
 from gossip.cli._output import Output, output
@@ -41,7 +42,9 @@ def command(
     Without an agent, a node of this machine is asked. --key-file and --label apply to that node,
     and to --seed.
     """
-    found = _ask(rpc, name, seed, key_file, label)["services"]
+    response = _ask(rpc, name, seed, key_file, label)
+    has_agent = not isinstance(response, Catalog)
+    found = (response if has_agent else list_services(response, name))["services"]
     if out.as_json:
         out.json({"services": found})
     elif name and found:
@@ -52,7 +55,7 @@ def command(
                 _format_address(each),
                 each["status"],
                 _tags(each),
-                _reason(each),
+                _reason(each, has_agent),
             )
             for each in found
         ]
@@ -66,15 +69,15 @@ def command(
 
 
 def _ask(rpc: _options.Rpc, name: str, seed: str | None, key_file: str | None, label: str) -> Any:
+    """Returns the JSON response of the agent, or else the catalog of a node."""
     if seed is not None:
         _, catalog = run_on_seed(seed, key_file, label, catalog_at)
-        return list_services(catalog, name)
+        return catalog
     result = call_agent_or_node(rpc, lambda it: it.ask("services", name=name), key_file, label)
     if not isinstance(result, LocalPool):
         return result
     assert result.address is not None
-    catalog = asyncio.run(catalog_at(result.address, result.keys, result.label))
-    return list_services(catalog, name)
+    return asyncio.run(catalog_at(result.address, result.keys, result.label))
 
 
 def summarize(found: Sequence[Mapping[str, Any]]) -> list[tuple[str, str, str]]:
@@ -99,10 +102,17 @@ def _format_address(instance: dict[str, Any]) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _reason(instance: dict[str, Any]) -> str:
+def _reason(instance: dict[str, Any], has_agent: bool) -> str:
     """Joins the output of the instance's failing checks."""
     failing = [each for each in instance["checks"] if each["status"] != "passing"]
-    return "; ".join(one_line(each["output"] or each["notes"] or each["name"]) for each in failing)
+    return "; ".join(_check_text(each, has_agent) for each in failing)
+
+
+def _check_text(check: dict[str, Any], has_agent: bool) -> str:
+    text = one_line(check["output"] or check["notes"] or check["name"])
+    if check["id"] == "serfHealth" and not has_agent:
+        return text.replace("Agent", "Member")  # to Consul, each member is an agent
+    return text
 
 
 def _tags(instance: dict[str, Any]) -> str:

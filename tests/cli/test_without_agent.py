@@ -115,7 +115,7 @@ async def test_key_and_label_come_from_options_or_the_environment(bind, tmp_path
         for given, missing in ([], "--label"), (["--label", "shop"], "--key-file"):
             refused = await run("members", *given)
             assert (refused.exit_code, f"pool with {missing}" in refused.stderr) == (3, True)
-            assert ("Also: no " in refused.stderr) == (missing == "--label")
+            assert "Also: no " not in refused.stderr
         for command in COMMANDS:
             assert (await run(*command, "--label", "shop", "--key-file", file)).exit_code == 0
         monkeypatch.setenv("GOSSIP_LABEL", "shop")
@@ -234,6 +234,23 @@ async def test_services_are_listed_although_the_local_node_has_no_state(bind):
         assert rows[-2:] == [["db", "0/1"], ["web", "1/1", "v2"]]
         assert "a new disk" in (await run("services", "db", "--seed", str(b.address))).stdout
         assert (await run("services", "wbe")).exit_code == 1
+
+
+async def test_services_calls_a_failed_worker_an_agent_only_in_json(bind):
+    async with (
+        serf_node("a", bind=bind, state=True, **QUICK) as a,
+        serf_node("b", a, bind=f"{own_loopback()}:0", state=True) as b,
+        Services(a) as known,
+        Services(b) as services,
+    ):
+        await services.register("web", port=80)
+        await until(lambda: known.find("web"))
+        await b.close()
+        await until(lambda: a.member("b").status == "failed")
+        table = await run("services", "web")
+        as_json = await run("services", "web", "--format=json")
+    assert "Member not live or unreachable" in table.stdout
+    assert "Agent not live or unreachable" in as_json.stdout
 
 
 async def test_services_fails_with_the_reason_if_no_node_has_state(bind):

@@ -323,7 +323,7 @@ async def test_a_failure_is_logged_with_its_cause(caplog: pytest.LogCaptureFixtu
     assert about_b[0] == f"a: b joined, at {place}"
     assert "a: b is suspected by a" in about_b
     assert about_b[-1].startswith("a: b failed: suspected by a ")
-    assert about_b[-1].endswith(" s ago, confirmed by 0 more")
+    assert about_b[-1].endswith(" s ago")
     record = next(each for each in caplog.records if "failed" in each.getMessage())
     assert (record.levelno, record.gossip_event) == (logging.WARNING, "failed")  # type: ignore
 

@@ -85,6 +85,9 @@ class EventLog:
                 if suspect_for == 0.0:
                     text = "%s failed: announced by %s" + why
                     self.write(logging.WARNING, "failed", now, text, member.name, by)
+                elif confirmations == 0:
+                    text = "%s failed: suspected by %s %.1f s ago" + why
+                    self.write(logging.WARNING, "failed", now, text, member.name, by, suspect_for)
                 else:
                     text = "%s failed: suspected by %s %.1f s ago, confirmed by %d more" + why
                     facts = member.name, by, suspect_for, confirmations

@@ -23,6 +23,11 @@ key = click.option(
 )
 key_file = click.option("--key-file", type=click.Path(), help="Base64 keys, the primary first.")
 label = click.option("--label", default="", help="Label of the pool.")
+seed = click.option(
+    "--seed",
+    metavar="HOST[:PORT]",
+    help="Without an agent: ask the node at this address, without joining its pool.",
+)
 
 
 class Rpc(NamedTuple):

@@ -33,11 +33,7 @@ ORDER = ("failed", "suspect", "silent", "unstable", "leaving", "alive", "left")
 @click.option(
     "--tag", multiple=True, metavar="NAME=PATTERN", help="Only members whose tag matches."
 )
-@click.option(
-    "--seed",
-    metavar="HOST[:PORT]",
-    help="Without an agent: ask the node at this address, without joining its pool.",
-)
+@_options.seed
 @_options.key_file
 @_options.label
 @_options.rpc

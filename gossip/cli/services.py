@@ -21,11 +21,7 @@ from gossip.cli._seed_options import run_on_seed
 
 @click.command("services")
 @click.argument("name", required=False, default="")
-@click.option(
-    "--seed",
-    metavar="HOST[:PORT]",
-    help="Without an agent: ask the node at this address, without joining its pool.",
-)
+@_options.seed
 @_options.key_file
 @_options.label
 @_options.rpc

@@ -1,0 +1,12 @@
+"""Groups of the capabilities in `core/members/capabilities.pxi`."""
+
+NODE_CAPABILITIES = (
+    "topics",
+    "lazy_topics",
+    "uses_topics",
+    "packet_requests",
+    "checksums",
+    "links",
+    "problems",
+)
+"""These need the Python code of a `Node`, so a `Memberlist` and a simulated core lack them."""

@@ -30,9 +30,10 @@ _DIAG_REPLY = struct.Struct("=4xH10x 16x 2xHI")  # nlmsghdr, unix_diag_msg, the 
 
 
 async def wait_until_accepted(worker: Any) -> None:
-    """Waits until the connections that wait now are accepted, for up to half of `graceful_timeout`.
+    """Waits until the connections now in the backlog are accepted, for up to half of
+    `graceful_timeout`.
 
-    An empty backlog cannot be the only end: a proxy with a fixed upstream never stops sending.
+    The backlog may never become empty: a proxy with a fixed upstream never stops sending.
     """
     loop = asyncio.get_running_loop()
     began = loop.time()
@@ -57,7 +58,7 @@ def _length(sockets: list[Any]) -> int:
 
 
 def _length_of(listener: Any) -> int:
-    """A backlog whose length the system does not tell counts as full."""
+    """A backlog of unknown length counts as full."""
     if sys.platform == "linux":
         with suppress(OSError, struct.error):
             if listener.family == socket.AF_UNIX:

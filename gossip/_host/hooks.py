@@ -1,4 +1,4 @@
-"""What the files of the web servers share."""
+"""The interfaces and helpers that the hooks of all web servers use."""
 
 from __future__ import annotations
 

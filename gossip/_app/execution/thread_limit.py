@@ -130,7 +130,7 @@ class ThreadLimit:
         self._timer = self._loop.call_later(pause, self._grow)
 
     def _threads_needed(self, now: float, bound: int) -> int:
-        """With how many threads each waiting load would end in time."""
+        """Returns how many threads are needed for all waiting loads to end in time."""
         began = [*self._running.values()] or [now]
         age = now - began[len(began) // 2]  # the median, so that a few that hang do not count
         is_late = age >= self._timeout * limits.COLD_LOAD_FRACTION
@@ -140,11 +140,11 @@ class ThreadLimit:
         durations = sorted(self._durations, reverse=True)
         slow = durations[len(durations) // 32]  # the longest, apart from outliers
         if now - self._progress_at > 2 * slow:  # the loads have stalled, or are of a slower kind
-            # Loads that a stall has stopped were not yet slow when the last load ended.
+            # A stall stops all loads at once. Slow loads were already old when the last one ended.
             were_slow = age >= now - self._progress_at + slow / 2
             return needed_if_cold if were_slow and self._runs_first_slow_loads(now) else 0
-        # A past stall of the database also leaves long durations. So trust them only as far as the
-        # running loads are slow, too.
+        # A past stall of the database leaves long durations, which would add needless threads.
+        # So cap the estimate at twice the age of the running loads.
         slow = min(slow, 2 * age)
         usual = max(min(sum(durations) / len(durations), slow), 1e-6)
         needed = 0

@@ -15,8 +15,8 @@ from gossip.errors import ClosedError, ConfigError, RequestError, TimeoutExpired
 _REMEDY = "all workers need the same one, so several machines need a postgresql:// URL"
 _TOKEN_SECONDS = 60
 _STARTING = "starting"
-"""In place of True in `store.token`. A starting member checks all its peers with one token, so the
-members that run need not each write one for it."""
+"""A starting member sends this instead of True in `store.token`. It checks all its peers with one
+token, so the running members need not each write a token."""
 
 
 class OtherStores:

@@ -52,7 +52,7 @@ _RULES: tuple[tuple[Observation, tuple[State, ...], Action, State | None], ...] 
     (Observation.CONNECTION, _UNTESTED, Action.MOVE, State.CONNECTED),
     (Observation.CONNECTION, (State.TESTED,), Action.MOVE, None),
     (Observation.OTHER_ROUTE, _UNTESTED, Action.TEST, None),
-    # This says nothing for a guess, because the default route leads to every address.
+    # SAME_ROUTE does not confirm a guess, because the default route leads to every address.
     (Observation.SAME_ROUTE, (State.CONNECTED, State.TESTED), Action.KEEP, State.ROUTED),
     (Observation.REACHED, _UNTESTED, Action.KEEP, State.TESTED),
     (Observation.MISSED, AUTOMATIC, Action.MOVE, State.ROUTED),

@@ -108,7 +108,7 @@ async def test_a_deploy_in_waves_needs_no_scan(world, scanners):
 
 
 @once
-async def test_only_a_newcomer_is_told_that_its_keys_are_named(world, monkeypatch):
+async def test_a_join_causes_no_all_named_message_between_old_members(world, monkeypatch):
     def listed(loader, member, *arguments):
         pairs.append({loader._app.local.name, member})
         on_all_named(loader, member, *arguments)
@@ -257,7 +257,7 @@ def test_each_member_gets_its_keys_although_the_views_differ():
 
 
 @once
-async def test_a_member_corrects_its_statement_that_it_has_named_all_keys(world, monkeypatch):
+async def test_a_wrong_all_named_message_is_corrected(world, monkeypatch):
     """The first worker lacks the keys of the second, which learns that after a third has joined."""
 
     def delayed(loader, member, leaves, complete):

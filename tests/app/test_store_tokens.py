@@ -74,7 +74,8 @@ async def test_a_running_worker_checks_a_newcomer_that_sends_no_token(world, mon
 
 
 @once
-async def test_a_token_that_a_failover_has_lost_shows_no_copy(world, monkeypatch):
+async def test_a_lost_token_is_not_reported_as_a_copied_store(world, monkeypatch):
+    """A failover of the database can lose the token's row."""
     monkeypatch.setattr(Store, "has_token", lambda *_: asyncio.sleep(0, False))
     pool = Pool(world, counter)
     await pool.add(2)

@@ -78,9 +78,8 @@ async def test_the_shorter_collection_of_a_later_worker_is_reported(world):
 
 @pytest.mark.parametrize(("is_old", "expected"), [(False, 2), (True, 0)])
 @story
-async def test_equal_collections_are_compared_once_and_not_with_an_older_release(
-    world, monkeypatch, is_old, expected
-):
+async def test_equal_collections_are_compared_at_most_once(world, monkeypatch, is_old, expected):
+    """An older release is not asked at all."""
     responses, respond = [], ListCheck.respond
 
     async def record(check, digest):

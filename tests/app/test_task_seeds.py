@@ -28,7 +28,7 @@ REFUSED_ELSEWHERE = Contact(gossip.Address("10.0.0.6", 7946), "refused")
         ([(SIBLING,), (REFUSED_ELSEWHERE,)], True),
     ],
 )
-def test_which_failed_seeds_may_belong_to_a_pool(seeds, waits):
+def test_tasks_wait_only_for_seeds_that_may_belong_to_another_pool(seeds, waits):
     machines = OtherMachines({"10.0.0.5", "127.0.0.1"}, Problems())
     machines.are_missing(JoinReport(tuple(SeedReport("seed", each) for each in seeds)))
     assert machines.may_miss_pool() == waits

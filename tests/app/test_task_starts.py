@@ -51,7 +51,7 @@ async def test_seeds_that_resolve_late_cause_no_second_copy(world, form):
 
 @pytest.mark.parametrize("seeds", [["unknown"], ["test"], ["new", "test"]], ids=str)
 @story
-async def test_the_first_worker_waits_twelve_seconds_only_with_its_tasks(world, seeds):
+async def test_unanswered_seeds_delay_only_tasks_by_twelve_seconds(world, seeds):
     """The host `test` has no node, so a dial to it times out."""
     fleet = Fleet(world)
     worker = await start(fleet, seeds=seeds)

@@ -290,7 +290,8 @@ async def test_a_quick_instance_is_preferred_unless_it_alone_answers_empty(
 
 
 @gossip.sim.test(seeds=1)
-async def test_one_waiting_request_is_only_load_in_a_service_with_long_requests(world):
+async def test_one_unanswered_request_does_not_count_as_a_stall(world):
+    """The service has had a long request before."""
     async with balanced(world, 1) as (services, balancer):
         await shares(balancer, 40)
         with next(balancer.attempts("web")):

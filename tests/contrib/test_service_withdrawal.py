@@ -147,7 +147,7 @@ async def test_a_replaced_worker_that_crashes_is_not_kept(world):
 
 
 @gossip.sim.test(seeds=1)
-async def test_a_service_at_a_port_that_ends_with_the_worker_is_not_kept(world):
+async def test_a_service_at_the_workers_own_port_is_not_kept(world):
     listed, old = await start_pair(world, address="", port=9000)
     await replace(world, old)
     assert await listed() == []
@@ -166,7 +166,8 @@ async def test_all_callers_keep_a_worker_that_leaves_without_a_drain(world, sett
 
 
 @gossip.sim.test(seeds=1)
-async def test_a_successor_with_the_same_name_ends_the_listing_only_when_it_registers(world):
+async def test_a_replaced_worker_stays_listed_until_its_successor_registers(world):
+    """Both workers have the same name."""
     listed, old = await start_pair(world)
     await replace(world, old)
     new = await start(world, "caller-that-has-not-registered", {"name": "old"})

@@ -60,7 +60,8 @@ def test_only_a_second_signal_cuts_a_blocking_stop_short(has_first):
         assert is_cut_short(send) == has_first
 
 
-def test_the_exception_that_began_a_blocking_stop_stands_for_the_first_signal():
+def test_a_keyboard_interrupt_counts_as_the_first_signal():
+    """The exception has begun a blocking stop, and no signal was counted."""
     count_signals()
     assert is_cut_short(end_program, KeyboardInterrupt())
     assert not is_cut_short(end_program, ValueError())

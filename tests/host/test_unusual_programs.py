@@ -47,7 +47,7 @@ def test_close_can_reset_a_context_variable_that_start_has_set(factory):
 
 
 @pytest.mark.parametrize("make", [object, gossip.Node])
-async def test_a_lifespan_publishes_a_node_that_starts_nothing(make):
+async def test_a_lifespan_accepts_a_fake_node(make):
     app, fake = FastAPI(), make()
     async with lifespan(lambda: nullcontext(fake))(app):
         assert app.state.gossip is fake

@@ -17,7 +17,7 @@ from tests.large import checks
         (0, [], [5, 5], True),
     ],
 )
-def test_results_must_continue_a_count_of_five(calls, results, counts, is_wrong):
+def test_results_must_continue_the_earlier_count(calls, results, counts, is_wrong):
     returned = [{"page": "p", "count": count} for count in results]
     records = {"called": [{"page": "p"}] * calls, "returned": returned}
     after = {worker: {"p": count} for worker, count in enumerate(counts)}

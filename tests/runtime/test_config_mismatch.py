@@ -232,7 +232,8 @@ async def test_a_seed_that_joins_later_is_no_longer_suspected_of_another_label()
             assert "label" not in {each.code for each in a.problems()}
 
 
-async def test_a_sidecar_at_the_address_of_a_former_member_is_no_other_label():
+async def test_a_sidecar_is_not_reported_as_a_label_mismatch():
+    """The sidecar accepts and closes connections at the address of a former member."""
     async with node("a") as a:
         async with node("b", a) as b:
             await a.wait_for(2)

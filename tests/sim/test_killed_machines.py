@@ -60,7 +60,7 @@ def test_all_survivors_know_of_a_killed_server_within_a_second(machines, workers
     assert_known_within(pool, victims, SECOND)
 
 
-def test_a_worker_is_found_whose_neighbors_on_the_ring_are_all_killed_with_it(seed):
+def test_a_crash_is_noticed_without_a_surviving_neighbor(seed):
     pool, (victims, _) = pool_of([16, 2], seed)
     assert_known_within(pool, victims, SECOND)
 
@@ -71,7 +71,8 @@ def test_a_thousand_members_know_of_a_killed_server_within_a_second():
     assert_known_within(pool, victims, SECOND)
 
 
-def test_a_killed_server_is_noticed_while_gossip_to_a_dead_worker_uses_up_the_refusals(seed):
+def test_a_killed_server_is_noticed_despite_the_limit_on_refusals(seed):
+    """Gossip to a dead worker uses up the refusals of its machine."""
     pool, ((first, *others), _) = pool_of([4, 4], seed)
     assert_known_within(pool, [first], SECOND)
     assert_known_within(pool, others, SECOND)
@@ -85,7 +86,8 @@ def test_a_stopped_worker_behind_a_tcp_reset_survives_the_crash_of_its_sibling(s
     assert_known_within(pool, [killed], 10 * SECOND)
 
 
-def test_a_machine_whose_firewall_rejects_what_it_sends_for_a_second_fails_no_member(seed):
+def test_a_brief_outbound_firewall_rule_fails_no_member(seed):
+    """For a second, the firewall of one machine rejects all that the machine sends."""
     pool, _ = pool_of([8, 2, 2], seed)
     for side in 1, 2:
         pool.engine.cut(0, side, rejects=True)

@@ -230,7 +230,7 @@ async def test_a_member_that_was_not_told_who_has_topics_is_told(monkeypatch):
             await node.close()  # without gossip, a leave would wait for its timeouts
 
 
-async def test_an_idle_member_that_was_not_told_who_has_topics_is_told():
+async def test_an_idle_newcomer_learns_which_members_have_topics():
     """As after a join through a Go member. No missing connection shows that here."""
     async with (
         serf_node("a", **NO_GOSSIP | {"topics": None}) as new,

@@ -124,7 +124,7 @@ async def test_the_unused_family_of_a_dual_stack_name_is_skipped(world, monkeypa
 
 
 @gossip.sim.test(seeds=1)
-async def test_a_family_with_further_machines_is_dialed(world, monkeypatch):
+async def test_both_ip_families_are_dialed_if_their_address_counts_differ(world, monkeypatch):
     dialed = await hosts_dialed(monkeypatch, {"web": IPV4 + IPV6[:2]}, IPV4)
     assert dialed[8:] == IPV6[:2]
 

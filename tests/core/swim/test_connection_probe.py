@@ -57,7 +57,8 @@ class Pool(Solo):
             super()._deliver(puppet, packet)
 
 
-def test_a_closed_watch_on_a_refusing_machine_is_a_crash_after_a_longer_grace():
+def test_a_closed_watch_is_a_crash_after_a_longer_grace_period():
+    """The member's machine also refuses connections."""
     pool = Pool.make()
     pool.end(pool.watch)
     pool.machine_refuses()
@@ -68,7 +69,7 @@ def test_a_closed_watch_on_a_refusing_machine_is_a_crash_after_a_longer_grace():
 
 
 @pytest.mark.parametrize("watch", ["open", "reset", "goodbye", "closed by an old release"])
-def test_only_a_watch_that_is_closed_in_place_of_a_goodbye_counts(watch):
+def test_a_refusing_machine_is_no_crash_without_an_unannounced_close(watch):
     pool = Pool.make(target=OLD if "old" in watch else NEW)
     pool.machine_refuses()
     if watch == "reset":
@@ -175,7 +176,7 @@ def test_with_the_tcp_transport_a_sidecar_has_two_seconds_to_restart(helper, ret
 
 
 @pytest.mark.parametrize(("source", "tcp"), [("127.0.0.6", False), ("10.0.1.2", True)])
-def test_refusals_that_no_sidecar_can_have_caused_count_at_once(source, tcp):
+def test_a_refusal_counts_at_once_unless_a_sidecar_may_be_the_cause(source, tcp):
     pool = Pool.make(source=source, tcp=tcp)
     refuse_everything(pool)
     assert pool.crashes_after(5 * MILLISECOND) == 1

@@ -58,7 +58,7 @@ class Pool(Solo):
 
 
 def test_a_closed_watch_is_a_crash_after_a_longer_grace_period():
-    """The member's machine also refuses connections."""
+    """Another port of the member's machine refuses packets."""
     pool = Pool.make()
     pool.end(pool.watch)
     pool.machine_refuses()

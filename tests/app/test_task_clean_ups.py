@@ -144,7 +144,36 @@ async def beside_a_child_that_is_not_cancelled_yet():
         await in_finally()
 
 
+async def until_its_queue_is_empty():
+    queue, is_stopping = [forever, forever], False
+    while queue or not is_stopping:
+        try:
+            await queue.pop()()
+        except asyncio.CancelledError:
+            is_stopping = True
+
+
+async def until_it_raises_the_cancellation():
+    queue = [forever, forever]
+    while True:
+        with suppress(asyncio.CancelledError):
+            await queue.pop()()
+        if not queue:
+            raise asyncio.CancelledError
+
+
 # Tasks that go on working.
+
+
+async def swallows_in_an_endless_loop():
+    steps = [forever, swallow_one]
+    while True:
+        try:
+            await steps.pop()()
+        except asyncio.CancelledError:
+            raise
+        except OSError:
+            pass
 
 
 async def swallows():
@@ -274,6 +303,12 @@ async def test_plain_code_outside_the_cancelled_loop_counts_as_a_clean_up(way, b
     assert not await is_cancelled_again(in_a_loop())
 
 
+@each_way
+@pytest.mark.parametrize("body", [until_its_queue_is_empty, until_it_raises_the_cancellation])
+async def test_a_loop_that_catches_its_cancellation_may_finish_its_work(way, body):
+    assert not await is_cancelled_again(way(body))
+
+
 @pytest.mark.skipif(sys.version_info >= (3, 12), reason="`wait_for` drops no cancellation")
 async def test_a_cancellation_that_wait_for_drops_before_the_loop_is_recognized():
     async def send():
@@ -287,7 +322,10 @@ async def test_a_cancellation_that_wait_for_drops_before_the_loop_is_recognized(
 
 
 @each_way
-@pytest.mark.parametrize("body", [swallows, swallows_inside_try, swallows_in_a_loop_condition])
+@pytest.mark.parametrize(
+    "body",
+    [swallows, swallows_inside_try, swallows_in_a_loop_condition, swallows_in_an_endless_loop],
+)
 async def test_a_swallowed_cancellation_is_recognized(way, body):
     assert await is_cancelled_again(way(body))
 

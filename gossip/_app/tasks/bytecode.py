@@ -13,6 +13,17 @@ _NO_FALL_THROUGH = "JUMP_BACKWARD", "JUMP_FORWARD", "RAISE_", "RERAISE", "RETURN
 @lru_cache(maxsize=256)
 def reachable_awaits(code: CodeType, offset: int) -> frozenset[int | None]:
     """The lines at which the code can wait from this offset on, if it raises no exception."""
+    awaits = (each for each in _reachable(code, offset) if each.opname == "YIELD_VALUE")
+    return frozenset(_positions(each).lineno for each in awaits)
+
+
+@lru_cache(maxsize=256)
+def can_end(code: CodeType, offset: int) -> bool:
+    """Whether the code can reach its end, a `return` or a `raise` from this offset on."""
+    return any(each.opname.startswith(("RETURN_", "RAISE_")) for each in _reachable(code, offset))
+
+
+def _reachable(code: CodeType, offset: int) -> list[dis.Instruction]:
     instructions = {each.offset: each for each in dis.get_instructions(code)}
     following = dict(pairwise(instructions))
     reached: dict[int, dis.Instruction] = {}
@@ -26,7 +37,7 @@ def reachable_awaits(code: CodeType, offset: int) -> frozenset[int | None]:
             unvisited.append(instruction.argval)
         if not instruction.opname.startswith(_NO_FALL_THROUGH):
             unvisited.append(following.get(at))
-    return frozenset(_positions(it).lineno for it in reached.values() if it.opname == "YIELD_VALUE")
+    return [*reached.values()]
 
 
 @lru_cache(maxsize=256)

@@ -207,3 +207,14 @@ async def test_entries_cross_a_slow_link_beside_steady_reports(world, delay):
         await pool.stop(stops)
     assert len(stays.views) == len(KEYS)
     assert False not in results
+
+
+@once
+async def test_a_move_over_a_fast_link_delays_short_reports_only_briefly(world):
+    pool, stays, stops = await start(world, site(None), 2)
+    async with steady_reports(pool, 0.06, every=0.04):
+        await pool.stop(stops)
+        began = world.now
+        assert await stays.report(0)
+        assert world.now - began < 0.2
+    assert len(stays.views) == len(KEYS)

@@ -20,7 +20,7 @@ from gossip._app import limits
 from gossip._app.context import AppContext
 
 _RETRY_SECONDS = 3 * limits.REFUSED_SECONDS
-_MOVE_RETRY_SECONDS = 0.5  # a refused batch comes again after a pause and two round trips
+_SLOW_RETRY_SECONDS = 0.5  # a refused batch comes again after a pause and two round trips
 
 
 class Readers:
@@ -44,6 +44,8 @@ class Readers:
         self._closed_until = -inf  # new readers wait until this time
         self._blocked_since: float | None = None  # when `may_change` began to return False
         self._priority_until = -inf
+        self._move_attempted_at = -inf
+        self._move_retry_within = _RETRY_SECONDS
         # For each `patience` of `_may_change_within`: when the pending change was first attempted,
         # and when it was last attempted.
         self._waits: dict[float, tuple[float, float]] = {}
@@ -102,16 +104,27 @@ class Readers:
         return self._may_move(hold_back_after=0)
 
     def _may_move(self, hold_back_after: float) -> bool:
+        self._record_move_attempt()
         # A gap between readers that are held back does not end the wait of a move: the other member
         # may still refuse the entries.
         if not self._began and self._now() >= self._closed_until:
             self._waits.pop(limits.READER_MOVE_SECONDS, None)
             return True
         if self._is_urgent():
-            return self.may_change(_MOVE_RETRY_SECONDS)
+            return self.may_change(self._move_retry_within)
         return self._may_change_within(
-            limits.READER_MOVE_SECONDS, hold_back_after, _MOVE_RETRY_SECONDS
+            limits.READER_MOVE_SECONDS, hold_back_after, self._move_retry_within
         )
+
+    def _record_move_attempt(self) -> None:
+        """Readers wait longer for a move only once a retry has come late, as on a slow link."""
+        now = self._now()
+        pause = now - self._move_attempted_at
+        self._move_attempted_at = now
+        if _RETRY_SECONDS <= pause < _SLOW_RETRY_SECONDS:
+            self._move_retry_within = _SLOW_RETRY_SECONDS
+        elif pause > self._brief + 1:  # this is a new move
+            self._move_retry_within = _RETRY_SECONDS
 
     def may_expire(self) -> bool:
         if not self._began:

@@ -143,18 +143,30 @@ class PortFallback:
         """Whether the port owner is in the machine's node registry. A registered node finds the
         others by itself, so there is no need to wait until it listens."""
         self.has_other_label = has_other_label(self._bind_address, self._config.label)
+        return self._find_in_registry() or self.has_other_label
+
+    def _find_in_registry(self) -> bool:
+        """Whether the owner is registered with this node's label. If so, sets `address`."""
         for address in local_nodes(self._bind_address, self._config.label):
             if address.port == self._bind_address.port:
                 self.address = address
                 return True
-        return self.has_other_label
+        return False
 
     async def listens(self) -> bool:
         """Whether the port accepts TCP connections. If so, sets `address` to the address that
-        did."""
+        did.
+
+        The owner of a shared port is probed only at its registered address. Nodes that are alone
+        advertise the local address of a connection, so another address would move both nodes.
+        """
+        # The marker is checked first, because `watch` polls, and reading the registry is slow.
+        if self._machine.is_port_shared() and self._find_in_registry():
+            return await probe_tcp(self.address) == "connected"
         for address in self.owner_addresses:
             if await probe_tcp(address) == "connected":
                 self.address = address
+                self._find_in_registry()  # the owner may have registered during the probes
                 return True
         return False
 

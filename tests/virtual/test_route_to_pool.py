@@ -13,6 +13,7 @@ from gossip._runtime.address.advertised import AdvertiseAddress
 from gossip._runtime.address.probes import PathProbe
 from gossip._runtime.address.route_to_pool import RouteToPool
 from gossip._runtime.diagnostics import remote_probe
+from gossip._runtime.join.joiner import Joiner
 
 LAN, VPN = "10.1.0.2", "100.64.0.2"
 
@@ -61,6 +62,35 @@ class Site:
         self.members[name], self.reaches[name], self._names[host] = member, {*reaches}, name
         self._route.publish(gossip.MemberJoined(member))
         await asyncio.sleep(4)
+
+    async def start(self, monkeypatch, *, silent_seeds):
+        """Joins through 400 seeds in the VPN. Returns how many member lists the node has read,
+        and the time and the advertised host of each push/pull."""
+        hosts = [f"100.65.{number // 200}.{number % 200 + 1}" for number in range(400)]
+        began = self.driver.loop.time()
+        lists, joins = [], []
+
+        async def respond(address):
+            if address.host in hosts[:silent_seeds]:
+                await asyncio.Future()
+            await asyncio.sleep(0.01)
+
+        async def pool_at(address, *_):
+            await respond(address)
+            lists.append(address)
+            return [SimpleNamespace(name="web", address=address, status="alive")]
+
+        async def dial(address, _):
+            host = self.host
+            await respond(address)
+            joins.append((self.driver.loop.time() - began, host))
+            return False
+
+        monkeypatch.setattr(remote_probe, "pool_at", pool_at)
+        joiner = Joiner("me", 7946, frozenset(), False, dial)
+        joiner.dialing = self._route.dialing
+        await joiner.attempt(hosts, 5, pool=SimpleNamespace(up_at=lambda _: True))
+        return len(lists), joins
 
     def end(self, name, status):
         self.members[name].status = status
@@ -127,3 +157,19 @@ async def test_a_node_returns_at_once_if_the_vpn_fails_during_the_visit(world, m
     site.members["laptop"].silent = True
     site.end("web", "failed")
     await world.until(lambda: site.host == LAN, within=2)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_start_among_400_seeds_exchanges_at_most_ten_member_lists(world, monkeypatch):
+    lists, joins = await Site(monkeypatch).start(monkeypatch, silent_seeds=0)
+    assert lists + len(joins) <= 10
+    assert {host for _, host in joins} == {VPN}
+
+
+@pytest.mark.parametrize("silent_seeds", [1, 7])
+@gossip.sim.test(seeds=1)
+async def test_silent_seeds_delay_the_choice_only_briefly(world, monkeypatch, silent_seeds):
+    _, joins = await Site(monkeypatch).start(monkeypatch, silent_seeds=silent_seeds)
+    seconds, host = joins[0]
+    assert seconds < 0.3
+    assert host == VPN

@@ -27,6 +27,7 @@ from gossip.members import Address, Member, Status
 # How long to wait for the ack that shows that the pool can reach the guessed address. It is short
 # because in an overlay network that ack seldom comes, so most starts wait for the whole time.
 _ROUTE_BACK_SECONDS = 0.25
+_OTHER_SEED_SECONDS = 0.25  # how long a dial waits for the member list of another seed
 _POLL_SECONDS = 0.05
 _CHECKS = 3
 
@@ -47,6 +48,8 @@ class RouteToPool:
         self._observe = driver.advertise_address.observe
         self._first_choice = FirstChoice(driver, self._probe, config.probe_interval)
         self._deciding = asyncio.Lock()
+        self._read_ended = asyncio.Event()  # cleared when the read of a seed's member list begins
+        self._read_ended.set()
         self._unmoved: dict[str, Address] = {}  # members that are still at a wrong address
         self._unchecked: dict[str, Member] = {}  # by host
         self._checking: asyncio.Task[None] | None = None
@@ -67,11 +70,23 @@ class RouteToPool:
     async def dialing(self, seed: Address) -> AsyncIterator[None]:
         """Wraps the push/pull with a seed, and first chooses the address if the route to the seed
         uses a local address other than the advertised one."""
-        if self._casts_doubt(seed) and (members := await self._probe.members_at(seed)):
+        if self._casts_doubt(seed) and (members := await self._members_if_undecided(seed)):
             await self._decide(members, seed)
         yield
         if self._casts_doubt(seed):  # still undecided: the seed's member list came too late
             await self._decide(self._driver.layer.members(), seed)
+
+    async def _members_if_undecided(self, seed: Address) -> list[Member]:
+        """Several seeds are dialed at once, but the member list of one seed is enough."""
+        await wait_at_most(_OTHER_SEED_SECONDS, self._read_ended.wait())
+        async with self._deciding:
+            if not self._casts_doubt(seed):
+                return []
+        self._read_ended.clear()
+        try:
+            return await self._probe.members_at(seed)
+        finally:
+            self._read_ended.set()
 
     async def wait_for_moves(self) -> None:
         """Waits briefly until the members with a wrong address have corrected it.

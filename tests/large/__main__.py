@@ -24,6 +24,8 @@ from tests.support.waiting import stall
 
 CRASH_SECONDS = 15
 LOAD_SECONDS = 30
+# A real database has its own machine. Here it would get the processor time of one among the workers.
+HIGH_PRIORITY = "nice", "-n", "-15"
 
 
 class Run:
@@ -135,9 +137,10 @@ def main():
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers end, too
     with ExitStack() as stack:
         if not options.no_store:
-            server = stack.enter_context(Postgres())
+            server = stack.enter_context(Postgres(prefix=HIGH_PRIORITY))
             settings = block("docs/store.md", "max_client_conn")
-            store = stack.enter_context(PgBouncer(server, settings)).url_of("postgres")
+            pooler = stack.enter_context(PgBouncer(server, settings, HIGH_PRIORITY))
+            store = pooler.url_of("postgres")
         run = Run(stack.enter_context(closing(Pool(options.folder, store, options.rate))), options)
         stack.callback(print_frequent_lines, options.folder / "log")
         try:

@@ -137,8 +137,8 @@ class PgBouncer(Server):
     """Pools the connections to a server by transaction, with two of them for each database.
     `settings` begins the section `[pgbouncer]`, and may choose another size."""
 
-    def __init__(self, server, settings=TWO_CONNECTIONS):
-        super().__init__()
+    def __init__(self, server, settings=TWO_CONNECTIONS, prefix=()):
+        super().__init__(prefix)
         self._server, self._settings = server, settings
 
     def url_of(self, database):

@@ -35,18 +35,21 @@ class Master:
             return self._replaces_workers()
 
     def _replaces_workers(self) -> bool:
-        """At SIGHUP, the master forks all new workers before it stops the old ones."""
+        """At SIGHUP, the master forks all new workers before it stops the old ones. Older children
+        do not count, because they may be no workers."""
         if has_reached_max_requests(self._worker):
             return True
         try:
-            return bool(len(children_of(self._worker.ppid)) > self._worker.cfg.workers)
-        except OSError:
+            children = children_of(self._worker.ppid)
+            younger = children[children.index(os.getpid()) + 1 :]
+        except (OSError, ValueError):
             return False
+        return bool(len(younger) >= self._worker.cfg.workers)
 
 
-def children_of(master: int) -> set[int]:
-    """Raises OSError."""
-    return {*map(int, Path(f"/proc/{master}/task/{master}/children").read_text().split())}
+def children_of(master: int) -> list[int]:
+    """Linux lists the oldest child first. Raises OSError."""
+    return [*map(int, Path(f"/proc/{master}/task/{master}/children").read_text().split())]
 
 
 def has_reached_max_requests(worker: Any) -> bool:

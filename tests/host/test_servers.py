@@ -134,6 +134,15 @@ def test_a_worker_of_gunicorn_knows_whether_its_master_stays(tmp_path, variables
         assert next_stop(server, has_successor=False) == stop
 
 
+def test_another_child_of_the_master_is_not_taken_for_a_new_worker(tmp_path):
+    config = tmp_path / "with_child.py"
+    config.write_text("from subprocess import PIPE, Popen\nchild = Popen('cat', stdin=PIPE)")
+    with gunicorn(tmp_path, "--config", str(config), "--threads", "2", HIDE_MASTER="1") as server:
+        server.terminate()
+        stop = ["drain False", "withdraw False", "backlog", *EXIT]
+        assert next_stop(server, has_successor=False) == stop
+
+
 def test_a_worker_of_uvicorn_knows_that_gunicorn_reloads(tmp_path):
     with gunicorn(tmp_path, "--worker-class", "uvicorn.workers.UvicornWorker") as server:
         server.send_signal(signal.SIGHUP)

@@ -150,3 +150,28 @@ async def test_an_earlier_crash_at_its_port_does_not_end_the_request_of_a_stoppi
         await asyncio.sleep(20)
         outcome = await site.send("POST", "/sleep/5", lambda _: site.stops["web-0"].set())
         assert outcome.result == 200
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_request_ends_with_its_machine_after_another_worker_of_its_port_has_left(world):
+    async with site_of(world, "aiohttp") as site:
+        await keep_only_the_first(site)
+        await site.catalogs["web-1"].register("web", address=site.hosts["web-0"].address, port=80)
+        await asyncio.sleep(2)
+        request = asyncio.ensure_future(site.send("POST", "/sleep/90", timeout=600))
+        await world.until(lambda: site.seen)
+        await site.catalogs["web-1"].node.leave()
+        world.crash(site.hosts["web-0"])
+        error, *_ = await asyncio.wait_for(request, 30)
+        assert "has failed" in str(error)
+
+
+@each_client
+@gossip.sim.test(seeds=1)
+async def test_a_crashed_container_raises_the_error_of_a_service_without_instances(world, kind):
+    """Its address is gone, so the connection is not refused."""
+    async with site_of(world, kind) as site:
+        await keep_only_the_first(site)
+        await end_node(site, "web-0")
+        world.crash(site.hosts["web-0"])
+        assert isinstance((await site.send("GET", "/sleep/0")).result, site.client.unavailable)

@@ -58,6 +58,14 @@ class FailedMembers:
             return False
         return all(each is not None and each.status is gossip.Status.FAILED for each in found)
 
+    def is_gone(self, name: str) -> bool:
+        """Whether this member has failed or left."""
+        try:
+            member = self._node.member(name)
+        except gossip.StateError:
+            return False
+        return member is None or member.status in (gossip.Status.FAILED, gossip.Status.LEFT)
+
     def may_restart(self, target: Target) -> bool:
         """Whether a healthy worker has just crashed there, so that a new one may get its port."""
         if not (target.failed and target.is_restartable):

@@ -99,6 +99,8 @@ async def routed_request() -> int:
             await services.register("web", id=f"web-{port}", port=port)
         async with AsyncTransport(services) as transport:
             with mock.patch.object(httpcore.AsyncConnectionPool, "handle_async_request", respond):
+                # Open responses are load. Without load, the choice would compare no instances.
+                _open = [await transport.handle_async_request(request) for _ in range(CALLS)]
                 return await count(get)
 
 

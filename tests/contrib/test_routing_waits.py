@@ -11,6 +11,7 @@ import gossip.sim
 from gossip.catalog import Balancer
 from gossip.contrib._connection_pools import Pools
 from gossip.contrib._http_routing import HttpBalancer
+from gossip.contrib.httpx import AsyncTransport
 from tests.contrib.routed_site import site_of
 
 each_client = pytest.mark.parametrize("kind", ["httpx", "aiohttp"])
@@ -175,3 +176,12 @@ async def test_a_crashed_container_raises_the_error_of_a_service_without_instanc
         await end_node(site, "web-0")
         world.crash(site.hosts["web-0"])
         assert isinstance((await site.send("GET", "/sleep/0")).result, site.client.unavailable)
+
+
+@gossip.sim.test(seeds=1)
+async def test_the_callers_request_keeps_its_own_timeouts(world):
+    async with site_of(world, "aiohttp", instances=2) as site:
+        request = httpx.Request("GET", "http://web/sleep/0", extensions={"timeout": {"connect": 9}})
+        async with httpx.AsyncClient(transport=AsyncTransport(site.services)) as client:
+            await client.send(request)
+        assert request.extensions == {"timeout": {"connect": 9}}

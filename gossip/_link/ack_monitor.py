@@ -9,12 +9,12 @@ while its event loop is blocked.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import Any
 
 from gossip._io import tcp_state
 from gossip._link import limits
+from gossip._link.check_timer import CallLater, CheckTimer
 from gossip._link.connection import Connection
 
 CHECK_SECONDS = 0.5
@@ -34,38 +34,32 @@ class AckMonitor:
 
     def __init__(
         self,
-        call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle],
+        call_later: CallLater,
         socket_of: Callable[[Connection], Any],
         on_dead: Callable[[Connection], None],
         on_check: Callable[[Connection], object] = bool,
     ) -> None:
         self._on_check = on_check
-        self._call_later, self._socket_of, self._on_dead = call_later, socket_of, on_dead
+        self._socket_of = socket_of
+        self._on_dead = on_dead
         # For each connection, the first check since which an ACK has been missing. The time of the
         # last ACK does not tell that, because the connection may have been idle afterwards.
         self._watched: dict[Connection, float | None] = {}
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer = CheckTimer(call_later, CHECK_SECONDS, self._watched, self._check_all)
 
     def watch(self, connection: Connection) -> None:
         if connection not in self._watched:
             self._watched[connection] = None
-            self._schedule()
+            self._timer.start()
 
     def close(self) -> None:
         self._watched.clear()
-        if self._timer is not None:
-            self._timer.cancel()
-
-    def _schedule(self) -> None:
-        if self._watched and self._timer is None:
-            self._timer = self._call_later(CHECK_SECONDS, self._check_all)
+        self._timer.close()
 
     def _check_all(self) -> None:
-        self._timer = None
         for connection in list(self._watched):
             self._on_check(connection)
             self._check(connection)
-        self._schedule()
 
     def _check(self, connection: Connection) -> None:
         sock, since = self._socket_of(connection), self._watched[connection]

@@ -14,11 +14,11 @@ Any byte that arrives ends these steps. An idle connection is not checked.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 
 from gossip._link import limits
+from gossip._link.check_timer import CallLater, CheckTimer
 from gossip._link.connection import Connection
 
 CHECK_SECONDS = 1
@@ -45,20 +45,19 @@ class PingMonitor:
 
     def __init__(
         self,
-        call_later: Callable[[float, Callable[[], None]], asyncio.TimerHandle],
+        call_later: CallLater,
         dial_test: Callable[[str], Connection | None],
         on_dead: Callable[[Connection], None],
     ) -> None:
-        self._call_later = call_later
         self._dial_test = dial_test
         self._on_dead = on_dead
         self._watched: dict[Connection, _Silence] = {}
-        self._timer: asyncio.TimerHandle | None = None
+        self._timer = CheckTimer(call_later, CHECK_SECONDS, self._watched, self._check_all)
 
     def watch(self, connection: Connection) -> None:
         if connection not in self._watched and connection.awaits_peer:
             self._watched[connection] = _Silence(connection.received)
-            self._schedule()
+            self._timer.start()
 
     def answer_test(self, connection: Connection) -> None:
         """Called for each connection with a member that has opened a test connection. This side
@@ -70,15 +69,9 @@ class PingMonitor:
 
     def close(self) -> None:
         self._watched.clear()
-        if self._timer is not None:
-            self._timer.cancel()
-
-    def _schedule(self) -> None:
-        if self._watched and self._timer is None:
-            self._timer = self._call_later(CHECK_SECONDS, self._check_all)
+        self._timer.close()
 
     def _check_all(self) -> None:
-        self._timer = None
         for connection, silence in list(self._watched.items()):
             if not connection.awaits_peer:
                 del self._watched[connection]
@@ -86,7 +79,6 @@ class PingMonitor:
                 self._watched[connection] = _Silence(connection.received)
             else:
                 self._continue(connection, silence)
-        self._schedule()
 
     def _continue(self, connection: Connection, silence: _Silence) -> None:
         silence.seconds += CHECK_SECONDS

@@ -9,7 +9,8 @@ takes three steps:
    on the old connection. That reaches this node even if the peer has paused its reading.
 3. If the peer has accepted the test connection, the node closes the old one.
 
-Any byte that arrives ends these steps. An idle connection is not checked.
+Any byte that arrives ends these steps. An idle connection is not checked. Nor is a direct one, on
+which both sides see the same addresses: its ACKs come from the peer.
 """
 
 from __future__ import annotations
@@ -32,6 +33,8 @@ class _Silence:
     seconds: int = 0
     test: Connection | None = None
     seconds_since_test: int = 0
+    test_due: int = limits.PING_SECONDS + limits.PONG_SECONDS
+    backoff: int = CHECK_SECONDS
 
 
 class PingMonitor:
@@ -89,7 +92,13 @@ class PingMonitor:
                 self._on_dead(connection)
         elif silence.seconds == limits.PING_SECONDS:
             connection.ping()
-        elif silence.seconds >= limits.PING_SECONDS + limits.PONG_SECONDS:
+        elif silence.seconds >= silence.test_due:
             is_testing = test is not None and not test.closed.is_set()
             if not is_testing:
-                silence.test = self._dial_test(connection.hello.sender)
+                self._start_test(connection, silence)
+
+    def _start_test(self, connection: Connection, silence: _Silence) -> None:
+        silence.test = self._dial_test(connection.hello.sender)
+        if silence.test is not None:
+            silence.test_due = silence.seconds + silence.backoff
+            silence.backoff = min(2 * silence.backoff, limits.RETEST_SECONDS)

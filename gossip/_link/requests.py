@@ -127,8 +127,8 @@ class Requests:
         not be a known member, as is also true of a memberlist stream."""
         full, name = len(self.inbound) >= limits.REQUEST_CONNECTIONS_MAX, connection.hello.sender
         hello = self._dialer.hello(name, full=full, kept=False)
-        connection.writer.put(frames.HELLO, b"", hello.encode())
-        if full:
+        connection.send_hello(hello)
+        if full or connection.hello.test:  # hundreds of tests would reach the limit
             connection.close()
             return
         connection.accept()

@@ -41,6 +41,6 @@ def greet_like_0_4(monkeypatch, name):
         Dialer,
         "hello",
         lambda self, *to, **flags: hello(self, *to, **flags)._replace(
-            renews=self.driver.name != name, pings=self.driver.name != name
+            renews=self.driver.name != name
         ),
     )

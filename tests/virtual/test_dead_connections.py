@@ -88,7 +88,6 @@ async def test_a_connection_that_an_older_release_dialed_outlasts_a_cut(world, m
     a, b, _ = await pool(world, "abc", topics=True)
     connection = b.node._links.peers["a"].connection
     a.node._links.sockets.stop_monitoring(a.node._links.peers["b"].connection)
-    a.node._links.dialer._pings.close()
     cut(world, a, b)
     b.node.topic("news").publish(b"late")
     await asyncio.sleep(20)

@@ -77,3 +77,22 @@ async def test_a_stopped_worker_survives_a_restart_of_its_sidecar_just_after_a_c
         stopped.signal(signal.SIGCONT)
         await fault_lasts(6)
         assert failed_at(other.workers) == {killed.name}
+
+
+@pytest.mark.timed
+@pytest.mark.cell(processes=8, seconds=25)
+@pytest.mark.parametrize("transport", ["udp", "tcp"])
+@pytest.mark.parametrize("sidecars", [False, True], ids=["direct", "sidecars"])
+@pytest.mark.parametrize("layout", ["nnn nnn", "ooo ooo"])
+async def test_a_stopped_worker_with_a_full_backlog_survives_a_crash_on_its_machine(
+    layout, sidecars, transport
+):
+    async with servers(layout, sidecars=sidecars, transport=transport) as (other, troubled):
+        neighbor, stopped, killed = troubled.workers
+        stopped.signal(signal.SIGSTOP)
+        troubled.fill_backlog(stopped)
+        killed.kill()
+        await fault_lasts(3)
+        stopped.signal(signal.SIGCONT)
+        await fault_lasts(6)
+        assert failed_at([neighbor, *other.workers]) == {killed.name}

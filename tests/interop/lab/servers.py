@@ -15,6 +15,19 @@ from tests.support.waiting import fault_lasts
 SEED = "10.0.0.1:7946"
 SETTLED_SECONDS = 4  # by then the watch connections are open
 
+FILL_BACKLOG = """
+import socket, sys
+host, port = sys.argv[1].split(":")
+with open("/proc/sys/net/ipv4/tcp_abort_on_overflow", "w") as setting:
+    setting.write("1")
+for _ in range(5000):
+    try:
+        socket.create_connection((host, port), timeout=0.1).close()
+    except TimeoutError:
+        sys.exit()
+sys.exit("the backlog is not full")
+"""
+
 
 class Server:
     def __init__(self, stack, inside):
@@ -24,6 +37,11 @@ class Server:
 
     def nft(self, rules):
         subprocess.run([*self.inside, "nft", rules], check=True)
+
+    def fill_backlog(self, worker):
+        """The worker must be stopped. The kernel then drops or resets its further connections."""
+        command = [sys.executable, "-I", "-S", "-c", FILL_BACKLOG, worker.settings["bind"]]
+        subprocess.run([*self.inside, *command], check=True)
 
     async def load_sidecar(self):
         """Returns a process that listens as soon as it reads a line."""

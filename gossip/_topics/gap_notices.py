@@ -7,6 +7,7 @@ connections, in `Router.remove`. An idle node has no connections, so it sends a 
 
 from __future__ import annotations
 
+import math
 from functools import partial
 
 from gossip._link.manager import Links
@@ -22,15 +23,19 @@ class GapNotices:
         self._links = links
         self._unresponsive: set[str] = set()
         self._due: set[str] = set()
+        self._last_end = -math.inf
 
     def member_ended(self, name: str) -> None:
         self._due |= self._unresponsive - {name}
+        self._last_end = self._links.driver.loop.time()
 
     def update(self, name: str, kind: str) -> None:
         if kind in ("left", "crashed", "reaped"):
             self._forget(name)
         elif kind == "silent" or not self._links.is_responsive(name):
             self._unresponsive.add(name)
+            if self._links.driver.loop.time() - self._last_end < limits.NOTICE_SECONDS:
+                self._due.add(name)
         else:
             if name in self._due:
                 self._links.dialer.call_soon(partial(self._send, name))

@@ -24,7 +24,7 @@ from tests.support.waiting import stall
 
 CRASH_SECONDS = 15
 LOAD_SECONDS = 30
-# A real database has its own machine. Here it would get the processor time of one among the workers.
+# A real database has its own machine. Here it must not queue behind hundreds of workers.
 HIGH_PRIORITY = "nice", "-n", "-15"
 
 

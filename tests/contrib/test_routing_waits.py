@@ -24,6 +24,12 @@ async def begin_stream(site):
     return request, site.seen[0]
 
 
+def cut_client_from(site, name):
+    """The client's sockets are on the test's own host, which is not that of the caller's node."""
+    client = asyncio.get_running_loop().current_process().host
+    site.world.block([client], [site.hosts[name]])
+
+
 async def end_node(site, name):
     """Ends a node without a leave, while its server's port stays open."""
     await site.catalogs[name].node.close()
@@ -60,7 +66,7 @@ async def test_a_stream_goes_on_if_only_its_member_has_failed(world, kind):
 async def test_a_stream_outlasts_a_cut_link_while_its_member_is_alive(world):
     async with site_of(world, "httpx") as site:
         request, name = await begin_stream(site)
-        world.block([world.hosts[0]], [site.hosts[name]])
+        cut_client_from(site, name)
         await asyncio.sleep(60)
         world.heal()
         assert (await request).result == 200
@@ -151,6 +157,38 @@ async def test_an_earlier_crash_at_its_port_does_not_end_the_request_of_a_stoppi
         await asyncio.sleep(20)
         outcome = await site.send("POST", "/sleep/5", lambda _: site.stops["web-0"].set())
         assert outcome.result == 200
+
+
+async def begin_stream_beside_a_crashed_worker(site):
+    await keep_only_the_first(site)
+    await site.catalogs["web-1"].register("web", address=site.hosts["web-0"].address, port=80)
+    await asyncio.sleep(2)
+    await site.send("GET", "/sleep/0")  # the caller tracks failures from its first request on
+    await end_node(site, "web-1")
+    request, _ = await begin_stream(site)
+    return request
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_stream_beside_a_crashed_worker_outlasts_a_cut_link(world):
+    async with site_of(world, "httpx") as site:
+        request = await begin_stream_beside_a_crashed_worker(site)
+        cut_client_from(site, "web-0")
+        await asyncio.sleep(30)
+        world.heal()
+        assert (await request).result == 200
+
+
+@pytest.mark.parametrize("leaves", [False, True])
+@gossip.sim.test(seeds=1)
+async def test_a_stream_beside_a_crashed_worker_ends_with_its_machine(world, leaves):
+    async with site_of(world, "httpx") as site:
+        request = await begin_stream_beside_a_crashed_worker(site)
+        if leaves:
+            await site.catalogs["web-0"].node.leave()
+        world.crash(site.hosts["web-0"])
+        error, *_ = await asyncio.wait_for(request, 30)
+        assert isinstance(error, httpx.TransportError)
 
 
 @gossip.sim.test(seeds=1)

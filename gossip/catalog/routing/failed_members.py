@@ -45,7 +45,7 @@ class FailedMembers:
             self._crashed_at = dict.fromkeys(failed, -inf)
         elif isinstance(event, gossip.MemberLeft | gossip.MemberReaped):
             self._crashed_at.pop(event.member.name, None)
-        if isinstance(event, gossip.MemberFailed | gossip.MembersSnapshot):
+        if isinstance(event, gossip.MemberFailed | gossip.MemberLeft | gossip.MembersSnapshot):
             for endpoint, get_socket in self._streams.copy().values():
                 self._probe_if_failed(endpoint, get_socket)
 
@@ -83,8 +83,10 @@ class FailedMembers:
         return self._streams.pop(key, None) is not None
 
     def _probe_if_failed(self, endpoint: Endpoint, get_socket: GetSocket) -> None:
-        # `_crashed_at` also has members that have come back, which `may_restart` needs.
-        names = [name for name in endpoint.target.members if name in self._crashed_at]
-        if any(self.have_failed([name]) for name in names):
+        members = endpoint.target.members
+        if not any(name in self._crashed_at for name in members):
+            return
+        # A live worker of the same port shows that the machine is up.
+        if all(map(self.is_gone, members)):
             with suppress(*CLOSED):
                 tune(get_socket(), PROBES)

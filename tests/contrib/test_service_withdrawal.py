@@ -10,6 +10,8 @@ import gossip.sim
 from gossip._host import phases
 from gossip.blocking.lazy_node import StartedNode
 from gossip.catalog import TTL, Services
+from gossip.catalog.routing.lookup import Lookup
+from gossip.catalog.routing.targets import Query
 from gossip.contrib._worker_service import WorkerService
 from tests.app.pool import on
 
@@ -79,6 +81,20 @@ async def test_a_replaced_worker_stays_listed_for_30_seconds(world):
     while await listed() and world.now < began + 60:
         pass
     assert 30 <= world.now - began < 31.5
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+@gossip.sim.test(seeds=1)
+async def test_a_lookup_beside_a_blocked_loop_finds_a_replaced_worker_once(world, has_left):
+    caller = await start(world, "caller")
+    old = await start(world, "old")
+    assert caller.services.find("web")
+    await request_stop(old, is_replaced=True)
+    if has_left:
+        await world.stop(old.host)
+    await asyncio.sleep(1)
+    found = Lookup(caller.services, bool)._find_in_snapshot(Query("web", None))
+    assert [(each.members, each.weight) for each in found.targets] == [(("old",), 1)]
 
 
 @gossip.sim.test(seeds=1)

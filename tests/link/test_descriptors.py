@@ -8,6 +8,7 @@ import pytest
 from gossip._link import limits
 from gossip._link.descriptors import Descriptors
 from tests.support.nodes import serf_node
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.sockets
 UNLIMITED = resource.RLIM_INFINITY
@@ -46,8 +47,10 @@ async def test_many_connections_leave_the_low_numbers_to_select(monkeypatch, key
         resource.setrlimit(resource.RLIMIT_NOFILE, (1024, before[1]))
         a = await stack.enter_async_context(serf_node("a", topics=True, key=key))
         news = await stack.enter_async_context(a.topic("news"))
-        b = await stack.enter_async_context(serf_node("b", a, topics=True, key=key))
-        b.topic("news").publish(b"high")
+        b = await stack.enter_async_context(serf_node("b", topics=True, key=key))
+        b._links.sockets.descriptors.reserve(1)  # or `a` may connect before `b` has counted `a`
+        await b.join(str(a.address))
+        await until(lambda: b.topic("news").publish(b"high"))
         assert (await news.get(timeout=30)).data == b"high"
         for links in a._links, b._links:
             (connection,) = links._kept

@@ -1,6 +1,7 @@
 """What a worker pays for the other services of its pool.
 
     python -m bench.reports.fleet_costs simulated 1000   # twelve services, in virtual time
+    python -m bench.reports.fleet_costs seeds 400        # one start, in virtual time
     python -m bench.reports.fleet_costs scoped 1000      # one real worker; a twelfth is its scope
     python -m bench.reports.fleet_costs unscoped 1000    # the same, but all share its topics
     python -m bench.reports.fleet_costs burst 1000       # unscoped, without a key: all dial at once
@@ -25,6 +26,7 @@ from collections import Counter
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import gossip
 import gossip.sim
@@ -33,12 +35,15 @@ from gossip._link import limits
 from gossip._link.handshake_queue import HandshakeQueue
 from gossip._serf.channel_tag import scope_digest
 from gossip._serf.tags import CHANNELS, encode_tags
+from gossip._virtual.network import NODES_MAX
 from gossip.blocking.process_node import shared_config
 from tests.support.invented_members import QUIET, receive
 
 SERVICES = 12
+NEW_WORKERS = 16
 ROUNDS = 15
 SECONDS_MAX = 300
+JOIN_SECONDS = 8
 
 
 class Fleet:
@@ -71,10 +76,10 @@ class Fleet:
 
     async def measure(self, size: int) -> dict[str, float]:
         world = self._world
-        workers = size // SERVICES
-        for _ in range(workers):
-            await self._start(*range(SERVICES))
-        await self._start(*[0] * min(workers, 16))
+        services = [number % SERVICES for number in range(size)]
+        for first in range(0, size, SERVICES):
+            await self._start(*services[first : first + SERVICES])
+        await self._start(*[0] * min(services.count(0), NEW_WORKERS))
         await asyncio.sleep(3)
         bystander = world.hosts[2]
         async with gossip.Node("chat", seeds=["w0"], topics=None) as node, node.topic("lobby"):
@@ -84,21 +89,43 @@ class Fleet:
             async with node.topic("room"):
                 room_seconds = world.now - begun
         return {
-            "new workers of the app that start": self._counts["started"] - workers * SERVICES,
+            "new workers of the app that start": self._counts["started"] - size,
             "connections of a worker without topic and app": _connections(bystander.node),
-            "listeners that a message misses": workers - self._counts["reached"],
+            "listeners that a message misses": services.count(1) - self._counts["reached"],
             "ms for a new room beside a busy worker": room_seconds * 1e3,
         }
 
 
 def simulated(size: int) -> dict[str, float]:
-    figures: dict[str, float] = {}
+    size_max = NODES_MAX - NEW_WORKERS - 1  # one more node publishes
+    if size > size_max:
+        sys.exit(f"the simulator has room for at most {size_max} workers")
+    return gossip.sim.World(seed=1).play(lambda world: Fleet(world).measure(size), stuck_after=3600)
 
-    async def story(world: gossip.sim.World) -> None:
-        figures.update(await Fleet(world).measure(size))
 
-    gossip.sim.World(seed=1).play(story, stuck_after=3600)
-    return figures
+async def _member(name: str) -> None:
+    async with gossip.Node(name, seeds=["w0"]):
+        await asyncio.Future()
+
+
+async def _start_among(world: gossip.sim.World, size: int) -> dict[str, float]:
+    hosts = [await world.run(_member, f"w{number}") for number in range(size)]
+    await asyncio.sleep(JOIN_SECONDS)
+    addresses = [host.node.address.host for host in hosts]
+    with mock.patch("gossip._io.seed_resolver.lookup", return_value=addresses):
+        async with gossip.Node("new", seeds=["headless"]) as node:
+            await asyncio.sleep(JOIN_SECONDS)  # the join continues after the start
+            counts = node.stats().core
+            exchanges = counts["push_pulls_sent"] + counts["push_pulls_received"]
+            return {
+                "exchanges of the member list": exchanges,
+                "members that the new node knows": len(node.alive()) - 1,
+            }
+
+
+def seeds(size: int) -> dict[str, float]:
+    """Starts a node whose seed has the addresses of all members, as a headless Service does."""
+    return gossip.sim.World(seed=1).play(lambda world: _start_among(world, size), stuck_after=3600)
 
 
 def _connections(node: gossip.Memberlist) -> int:
@@ -213,6 +240,8 @@ def main(form: str, size: int) -> None:
         return
     if form == "simulated":
         figures = simulated(size)
+    elif form == "seeds":
+        figures = seeds(size)
     elif form == "burst":
         figures = asyncio.run(real(size, size))
     else:

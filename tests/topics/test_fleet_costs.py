@@ -19,6 +19,12 @@ def test_no_service_pays_for_the_topics_of_another(monkeypatch):
     assert figures["ms for a new room beside a busy worker"] < 100
 
 
+def test_a_start_exchanges_the_member_list_with_few_addresses_of_a_seed():
+    figures = fleet_costs.seeds(24)
+    assert figures["members that the new node knows"] == 24
+    assert 0 < figures["exchanges of the member list"] <= 10
+
+
 @pytest.mark.slow
 @pytest.mark.sockets(runs=1)
 def test_a_worker_accepts_a_burst_of_300_dials():

@@ -41,6 +41,11 @@ class UnreachableMembers:
         self.local_error_at = -math.inf
         self.peer_count = 0
 
+    @property
+    def busy_seconds(self) -> float:
+        """How long a busy newcomer may need to connect to all its peers."""
+        return self.peer_count * limits.BUSY_SECONDS_PER_PEER
+
     def dial_failed(self, name: str, address: Address, reason: str) -> None:
         port = f"TCP port {address.port} of {address.host}"
         text = f"it does not accept connections at {port}, although it is alive: {reason}"
@@ -70,10 +75,10 @@ class UnreachableMembers:
             self.forget(name)  # failure detection reports this member
             return
         failures = self.failures.setdefault(name, _Failures(now, now))
-        if now - failures.last > limits.UNREACHED_SECONDS:
+        busy_seconds = self.busy_seconds if may_be_busy else 0.0
+        if now - failures.last > limits.UNREACHED_SECONDS + busy_seconds:
             failures.first = now
         failures.last, failures.inbound = now, failures.inbound or inbound
-        busy_seconds = self.peer_count * limits.BUSY_SECONDS_PER_PEER if may_be_busy else 0.0
         if now - failures.first < max(limits.DIAL_PROBLEM_SECONDS, busy_seconds):
             return
         text = printable(f"no connection with {name}: {text}")

@@ -59,6 +59,14 @@ async def test_a_start_that_lacks_many_sessions_waits_12_s(world, monkeypatch, b
     assert await start == peers
 
 
+@gossip.sim.test(seeds=1)
+async def test_a_start_waits_longer_the_more_sessions_it_lacks(world, monkeypatch):
+    monkeypatch.setattr(limits, "FEW_UNCONNECTED", 1)
+    monkeypatch.setattr(limits, "BUSY_SECONDS_PER_MISSING", 8)
+    _, start = await start_beside_blocked_loops(world, 14, 14)
+    assert await start == 3
+
+
 @pytest.mark.slow
 @gossip.sim.test(seeds=3)
 async def test_beyond_the_limit_each_worker_is_connected_or_refused(world, monkeypatch):

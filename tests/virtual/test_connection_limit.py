@@ -7,6 +7,7 @@ import pytest
 import gossip
 import gossip.sim
 from gossip._link import limits
+from gossip._link.dialer import Dialer
 from gossip._link.sockets import ConnectError, Sockets
 from gossip._runtime.drivers.asyncio_driver import Driver
 from gossip._topics.link_service import TopicService
@@ -82,6 +83,32 @@ async def test_no_peer_warns_of_a_busy_newcomer(world, monkeypatch, caplog):
     monkeypatch.setattr(limits, "BUSY_SECONDS_PER_PEER", 2)
     await beside_a_busy_newcomer(world, 22)
     assert "no connection" not in caplog.text
+
+
+@gossip.sim.test(seeds=1)
+async def test_each_of_many_peers_dials_a_busy_newcomer_once(world, monkeypatch):
+    dial, callers = Dialer.dial, []
+
+    def counted_dial(dialer, address, hello, on_hello):
+        if hello.receiver == "w05-new":
+            callers.append(hello.sender)
+        return dial(dialer, address, hello, on_hello)
+
+    monkeypatch.setattr(limits, "BUSY_SECONDS_PER_PEER", 2)
+    monkeypatch.setattr(Dialer, "dial", counted_dial)
+    await beside_a_busy_newcomer(world, 22)
+    assert sorted(callers) == [f"w{number:02}" for number in range(6)]
+
+
+@gossip.sim.test(seeds=1)
+async def test_unanswered_handshakes_are_reported_among_many_peers(world, monkeypatch, caplog):
+    async def never_answer(*_, may_omit_tls):
+        await asyncio.Future()
+
+    monkeypatch.setattr(limits, "BUSY_SECONDS_PER_PEER", 50)
+    monkeypatch.setattr(Sockets, "answer", never_answer)
+    await pool(world, "a", "b")
+    await world.until(lambda: "does not complete the handshake" in caplog.text, within=160)
 
 
 @gossip.sim.test(seeds=1)

@@ -1,7 +1,7 @@
 """What a change of members costs a large app, in messages and bytes.
 
 By default a few workers are treated as a large app. GOSSIP_TEST_MEMBERS sets a real size, and
-`pytest -s` shows the figures.
+`pytest -s` shows the figures. The bounds hold above 32 members, where the savings begin.
 """
 
 import asyncio

@@ -22,9 +22,11 @@ class Engine(ABC):
 
     Attributes:
         place: tells a store from a copy of it that lies elsewhere.
+        needs_sync: whether a commit reaches the disk only with `sync`.
     """
 
     place = ""
+    needs_sync = False
 
     @abstractmethod
     def swap(self, swaps: Sequence[Swap]) -> list[bool]:

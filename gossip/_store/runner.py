@@ -54,7 +54,7 @@ class ThreadRunner:
             engine.interrupt()
 
     async def sync(self) -> None:
-        if (engine := self.session.engine) is not None:
+        if (engine := self.session.engine) is not None and engine.needs_sync:
             await on_disk(self._loop, engine.sync)
 
     def close(self) -> asyncio.Future[None]:

@@ -75,6 +75,8 @@ FROM (VALUES {}) CROSS JOIN gossip_store ON space = column2 AND key = column3
 
 
 class SQLite(SqlEngine):
+    needs_sync = True
+
     def __init__(self, folder: str, create: bool) -> None:
         self._path = path = Path(folder).resolve() / "store.db"
         if kind := network_file_system(path.parent):

@@ -200,6 +200,15 @@ def test_the_log_is_emptied_but_not_while_a_reader_needs_it(tmp_path, monkeypatc
         assert log.stat().st_size > 0
 
 
+async def test_a_write_is_synced_while_the_store_is_open(tmp_path, monkeypatch):
+    synced = []
+    monkeypatch.setattr(SQLite, "sync", lambda engine: synced.append(engine))
+    async with Stores(tmp_path) as connect:
+        store = await connect()
+        await store.swap("s", b"k", 0, b"v")
+        await until(lambda: synced)
+
+
 def test_a_forked_child_keeps_its_commits_when_the_parent_closes(tmp_path):
     parent = SQLite(str(tmp_path), True)
     parent.swap([Swap("s", b"parent", 0, 1, b"v")])

@@ -18,14 +18,15 @@ import time
 from pathlib import Path
 
 import gossip
-from tests.support.waiting import repeat
 
 PAGES = [f"page-{number}" for number in range(2000)]
 
 
 class Worker:
     def __init__(self, folder, name):
-        self._folder, self._name = folder, name
+        self._name = name
+        self._rate = os.open(folder / "rate", os.O_RDONLY)
+        self._interval = 1.0
         self._records = os.open(folder / "records", os.O_WRONLY | os.O_APPEND)
         self._calls = set()
         self._site = gossip.App("site")
@@ -50,8 +51,8 @@ class Worker:
                 if is_first:
                     await self._call_each_page()
                 self.record("started", seconds=seconds, processor=time.process_time())
-                stopped = asyncio.create_task(stop.wait())
-                await repeat(self._begin_calls, until=stopped, every=random.uniform(0.9, 1.1))
+                self._keep_calling(stop)
+                await stop.wait()
                 await asyncio.gather(*self._calls)
             watching.cancel()
         self.record("stopped")
@@ -72,12 +73,17 @@ class Worker:
         for first in range(0, len(PAGES), 100):
             await asyncio.gather(*map(self._call, PAGES[first : first + 100]))
 
-    async def _begin_calls(self):
-        rate = float((self._folder / "rate").read_text() or 0)
-        for page in random.choices(PAGES, k=int(rate + random.random())):
-            call = asyncio.create_task(self._call(page))
+    def _keep_calling(self, stop):
+        """Wakes only for a call: a poll in each worker would take much of the machine."""
+        if stop.is_set():
+            return
+        if rate := float(os.pread(self._rate, 32, 0) or 0):
+            self._interval = 1 / rate
+            call = asyncio.create_task(self._call(random.choice(PAGES)))
             self._calls.add(call)
             call.add_done_callback(self._calls.discard)
+        pause = self._interval * random.uniform(0.5, 1.5)
+        asyncio.get_running_loop().call_later(pause, self._keep_calling, stop)
 
     async def _call(self, page):
         began = time.monotonic()

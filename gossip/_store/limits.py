@@ -21,6 +21,10 @@ values), or bytes."""
 SCAN_ALONE_MEMBERS: Final = 3
 """Up to this many owners of a dict each scan its keys by themselves. More owners share a scan."""
 
+SCAN_FETCH_RATE: Final = 1000
+"""How often per second all owners together poll a shared scan. Each polls at least four times
+within the timeout for a stall."""
+
 SCAN_STALL_SECONDS: Final = 2.0
 SCAN_ATTEMPTS: Final = 3
 """How long a shared scan may make no progress, and how many members a member asks before it scans

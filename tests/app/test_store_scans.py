@@ -11,6 +11,7 @@ import gossip.sim
 from gossip._app.entries.stored import scans
 from gossip._app.entries.stored.loader import RowLoader
 from gossip._app.entries.stored.scanner import PossibleOwners
+from gossip._app.ownership.feature import Ownership
 from gossip._app.ownership.view import Servers, seed_of
 from gossip._store import limits
 from gossip._store.model import ModelEngine, model_at
@@ -18,6 +19,7 @@ from tests.app import disruptions
 from tests.app.counters import SPACE, URL, count, counter, each_is, entries, stored
 from tests.app.fleet import Fleet
 from tests.app.pool import Pool, on, story_test
+from tests.app.site import block_loop
 
 SIZE = int(os.environ.get("GOSSIP_TEST_MEMBERS", "8"))
 KEYS = [f"k{number}" for number in range(15 * SIZE)]
@@ -36,6 +38,18 @@ def scanners(monkeypatch):
     names, scan = [], ModelEngine.scan
     monkeypatch.setattr(ModelEngine, "scan", listed_scan)
     return names
+
+
+def calls_of(monkeypatch, cls, method):
+    """Lists the instance of each call."""
+
+    def listed(instance, *arguments):
+        instances.append(instance)
+        return original(instance, *arguments)
+
+    instances, original = [], getattr(cls, method)
+    monkeypatch.setattr(cls, method, listed)
+    return instances
 
 
 def site(app, worker):
@@ -117,6 +131,29 @@ async def test_a_join_causes_no_all_named_message_between_old_members(world, mon
     monkeypatch.setattr(RowLoader, "on_all_named", listed)
     [new] = await pool.add()
     assert set.intersection(*pairs) == {new.name}
+
+
+@pytest.mark.parametrize("is_blocked", [False, True])
+@once
+async def test_members_that_wait_for_a_scan_rarely_wake(world, monkeypatch, is_blocked):
+    pool = await start(world, 6)
+    first, *_, last = by_rank(pool)
+    monkeypatch.setattr(scans, "SCAN_FETCH_RATE", 10)
+    checks = calls_of(monkeypatch, scans.Scans, "_check_stall")
+    model_at(URL).fail("hang", first.name)
+    if is_blocked:
+        block_loop(world, first.host, 1.5)
+    pool.kill(last)
+    await asyncio.sleep(1.4)
+    assert 4 <= len(checks) <= 15
+
+
+@once
+async def test_a_newcomer_does_not_refresh_for_each_member(world, monkeypatch):
+    pool = await start(world, 12)
+    refreshes = calls_of(monkeypatch, Ownership, "_refresh_view")
+    [new] = await pool.add()
+    assert 0 < sum(each.app.local.name == new.name for each in refreshes) < 12
 
 
 # Faults of the member that scans.
@@ -226,6 +263,19 @@ async def test_a_call_that_needs_all_entries_survives_a_stalled_scan(world, by_k
     worker, keys = await beside_a_stalled_scan(world)
     call = worker.pages.at_owner(min(worker.views)) if by_key else worker.pages.at(worker.name)
     assert await on(worker, call) == keys
+
+
+@once
+async def test_a_call_ends_the_wait_for_a_blocked_scanner(world):
+    pool = await start(world)
+    first, worker, *_, last = by_rank(pool)
+    block_loop(world, first.host, 3)
+    pool.kill(last)
+    await asyncio.sleep(0.5)
+    assert sorted(worker.views) != keys_of(pool, worker)
+    began = world.now
+    assert await on(worker, worker.pages.at(worker.name)) == keys_of(pool, worker)
+    assert world.now < began + 0.5
 
 
 @once

@@ -17,7 +17,13 @@ from gossip._app.entries.stored.scanner import Page, Scanner
 from gossip._app.feature import Feature
 from gossip._app.messages import Peer
 from gossip._app.ownership.view import Servers, seed_of
-from gossip._store.limits import SCAN_ALONE_MEMBERS, SCAN_ATTEMPTS, SCAN_STALL_SECONDS
+from gossip._io.timeouts import wait_at_most
+from gossip._store.limits import (
+    SCAN_ALONE_MEMBERS,
+    SCAN_ATTEMPTS,
+    SCAN_FETCH_RATE,
+    SCAN_STALL_SECONDS,
+)
 from gossip._store.rows import Row
 from gossip._store.store import Store
 from gossip.errors import RequestError, TimeoutExpired, WrongTypeError
@@ -72,12 +78,15 @@ class Scans:
     def __init__(self, shared: SharedScans, owners: Callable[[], Servers]) -> None:
         self._shared, self._app, self._owners = shared, shared.app, owners
         self._timeouts_of_calls: list[float] = []
+        self._changed = asyncio.Event()  # a fetch has ended, or a call has shortened the timeout
         self.progress = 0
 
     @contextmanager
     def awaited(self, timeout: float) -> Iterator[None]:
         """Marks a block in which a call waits. Meanwhile this member scans by itself if a shared
         scan stalls for `timeout` seconds, or at once if that is 0."""
+        if timeout < self._timeout():
+            self._changed.set()
         self._timeouts_of_calls.append(timeout)
         try:
             yield
@@ -118,8 +127,11 @@ class Scans:
     async def _pages_from(self, peer: Peer, space: str) -> AsyncGenerator[list[Row], None]:
         """Raises RequestError or TimeoutExpired if the peer's scan fails or stalls."""
         shared, now = self._shared, self._app.loop.time
-        shared.begin.send(peer, shared.store.id, space, [*map(seed_of, self._owners().names)])
-        pause, progress_at = limits.REFUSED_SECONDS, now()
+        owners = self._owners().names
+        shared.begin.send(peer, shared.store.id, space, [*map(seed_of, owners)])
+        pause = max(limits.REFUSED_SECONDS, len(owners) / SCAN_FETCH_RATE)
+        longest_pause = max(limits.RECHECK_SECONDS, pause)
+        progress_at = now()
         try:
             previous = page = await self._fetch(peer, space, progress_at)
             while True:
@@ -131,8 +143,8 @@ class Scans:
                     return
                 self._check_stall(peer, progress_at)
                 if len(page.rows) < limits.NAMED_KEYS:
-                    await asyncio.sleep(min(pause, self._timeout() / 4))
-                    pause = min(2 * pause, limits.RECHECK_SECONDS)
+                    await self._wait(min(pause, self._timeout() / 4))
+                    pause = min(2 * pause, longest_pause)
                 previous = page
                 page = await self._fetch(peer, space, progress_at)
         except BaseException:
@@ -141,8 +153,6 @@ class Scans:
             raise
 
     async def _fetch(self, peer: Peer, space: str, progress_at: float) -> Page:
-        """Polls the timeout, because a call may shorten it at any time."""
-
         async def request() -> Page | None:
             start_within = self._timeout() / 4
             with suppress(RequestError, TimeoutExpired):
@@ -152,16 +162,22 @@ class Scans:
             return None
 
         task = self._app.spawn(request())
+        task.add_done_callback(lambda _: self._changed.set())
         try:
             await asyncio.wait([task], timeout=limits.REFUSED_SECONDS)
             while not task.done():
                 self._check_stall(peer, progress_at)
-                await asyncio.wait([task], timeout=limits.REFUSED_SECONDS)
+                seconds_left = progress_at + self._timeout() - self._app.loop.time()
+                await self._wait(max(limits.REFUSED_SECONDS, seconds_left))
         finally:
             task.cancel()
         if (page := task.result()) is None:
             raise RequestError(f"{peer.name} could not scan {space}")
         return page
+
+    async def _wait(self, seconds: float) -> None:
+        self._changed.clear()
+        await wait_at_most(seconds, self._changed.wait())
 
     def _check_stall(self, peer: Peer, progress_at: float) -> None:
         if self._app.loop.time() >= progress_at + self._timeout():

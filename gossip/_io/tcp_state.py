@@ -19,6 +19,7 @@ CLOSED: Final = OSError, ValueError, AttributeError
 
 # From struct tcp_info in linux/tcp.h: probes, unacked, last_data_sent and last_ack_recv.
 TCP_INFO: Final = struct.Struct("=3xB20xI16xI8xI")
+_CLOSED_BY_PEER: Final = 7, 8  # its first field: TCP_CLOSE or TCP_CLOSE_WAIT
 
 
 def reset_on_close(sock: Any, enabled: bool = True) -> None:
@@ -45,6 +46,14 @@ def read_remaining(sock: Any) -> tuple[bytes, bool]:
     except CLOSED:
         return b"".join(pieces), False
     return b"".join(pieces), True
+
+
+def has_peer_closed(sock: Any) -> bool:
+    """Whether FIN or RST has arrived, even behind unread data. Only Linux reports that."""
+    with suppress(*CLOSED):
+        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, TCP_INFO.size)
+        return sys.platform == "linux" and info[0] in _CLOSED_BY_PEER
+    return False
 
 
 def unacknowledged_bytes(sock: Any) -> int:

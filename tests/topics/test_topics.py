@@ -100,6 +100,22 @@ async def test_another_thread_may_publish():
         assert await news.get() == gossip.TopicMessage(b"hello", "a")
 
 
+@pytest.mark.skipif(not hasattr(socket, "TCP_INFO"), reason="only Linux reports the state of TCP")
+@pytest.mark.parametrize("gives_up", [False, True])
+async def test_a_caller_that_has_given_up_costs_no_key_exchange(gives_up):
+    async with serf_node("a", **ON, key=KEY) as node:
+        sent = ssl.MemoryBIO()
+        tls = PoolSSLContext(node.keyring, "topics", server=False).wrap_bio(ssl.MemoryBIO(), sent)
+        with contextlib.suppress(ssl.SSLWantReadError):
+            tls.do_handshake()
+        reader, writer = await asyncio.open_connection(*node.address)
+        with contextlib.closing(writer):
+            writer.write(frames.MARK + sent.read())
+            if gives_up:
+                writer.write_eof()
+            assert (await reader.read(1) == b"") is gives_up
+
+
 async def test_a_caller_without_the_key_for_topics_learns_nothing_and_says_nothing():
     async with pair(key=KEY) as (a, b), b.topic("news") as news:
         hello = hello_frame("a", "b", "", a._driver.core.run_of(b"a"))

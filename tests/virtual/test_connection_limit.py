@@ -86,18 +86,32 @@ async def test_no_peer_warns_of_a_busy_newcomer(world, monkeypatch, caplog):
 
 
 @gossip.sim.test(seeds=1)
-async def test_each_of_many_peers_dials_a_busy_newcomer_once(world, monkeypatch):
+async def test_each_of_many_peers_dials_a_busy_newcomer_only_twice(world, monkeypatch):
     dial, callers = Dialer.dial, []
 
-    def counted_dial(dialer, address, hello, on_hello):
+    def counted_dial(dialer, address, hello, *arguments):
         if hello.receiver == "w05-new":
             callers.append(hello.sender)
-        return dial(dialer, address, hello, on_hello)
+        return dial(dialer, address, hello, *arguments)
 
     monkeypatch.setattr(limits, "BUSY_SECONDS_PER_PEER", 2)
     monkeypatch.setattr(Dialer, "dial", counted_dial)
     await beside_a_busy_newcomer(world, 22)
-    assert sorted(callers) == [f"w{number:02}" for number in range(6)]
+    assert sorted(callers) == sorted(2 * [f"w{number:02}" for number in range(6)])
+
+
+@gossip.sim.test(seeds=1)
+async def test_one_lost_handshake_is_repeated_after_10_s_among_many_peers(world, monkeypatch):
+    async def lose_one(*_, may_omit_tls):
+        monkeypatch.setattr(Sockets, "answer", answer)
+        await asyncio.Future()
+
+    answer = Sockets.answer
+    monkeypatch.setattr(limits, "BUSY_SECONDS_PER_PEER", 50)
+    monkeypatch.setattr(Sockets, "answer", lose_one)
+    [a, _], _ = await pool(world, "a", "b")
+    assert connections(a) == 0
+    await world.until(lambda: connections(a) == 1, within=11)
 
 
 @gossip.sim.test(seeds=1)

@@ -65,7 +65,7 @@ class AckMonitor:
         sock, since = self._socket_of(connection), self._watched[connection]
         now, silence = connection.loop.time(), tcp_state.seconds_without_ack(sock)
         if not silence:
-            may_write = connection.paused or not connection.accepted  # without calling `watch`
+            may_write = connection.paused  # without calling `watch`
             if sock is not None and (may_write or tcp_state.unacknowledged_bytes(sock)):
                 self._watched[connection] = None
             else:

@@ -22,13 +22,16 @@ SCAN_ALONE_MEMBERS: Final = 3
 """Up to this many owners of a dict each scan its keys by themselves. More owners share a scan."""
 
 SCAN_FETCH_RATE: Final = 1000
-"""How often per second all owners together poll a shared scan. Each polls at least four times
-within the timeout for a stall."""
+"""How often per second all owners together poll a shared scan, unless calls wait for the scan."""
 
 SCAN_STALL_SECONDS: Final = 2.0
 SCAN_ATTEMPTS: Final = 3
 """How long a shared scan may make no progress, and how many members a member asks before it scans
 by itself. A shared scan waits a quarter of that time for further requests."""
+
+SCAN_SECONDS_PER_OWNER: Final = 0.02
+"""With more than 100 owners, the time without progress grows: the scanning member must answer each
+owner, and the store should not get a scan from each."""
 
 STORE_SECONDS: Final = 5
 """All waiting requests fail when the store has completed none for this long."""

@@ -6,8 +6,6 @@ import pytest
 
 import gossip.sim
 from gossip._app import limits
-from gossip._link import limits as link_limits
-from gossip._link.sockets import Sockets
 from tests.app.pool import Pool
 from tests.app.site import block_loop
 
@@ -57,23 +55,16 @@ async def test_later_newcomers_do_not_prolong_a_start(world, caplog):
 @gossip.sim.test(seeds=1)
 async def test_a_start_that_lacks_many_sessions_waits_12_s(world, monkeypatch, blocked, peers):
     monkeypatch.setattr(limits, "FEW_UNCONNECTED", 1)
-    monkeypatch.setattr(limits, "BUSY_SECONDS_PER_MISSING", 8)  # no handshake has begun
     _, start = await start_beside_blocked_loops(world, blocked, blocked)
     assert await start == peers
 
 
 @gossip.sim.test(seeds=1)
-async def test_a_start_waits_longer_the_more_handshakes_are_open(world, monkeypatch):
-    async def answer_late(*arguments, may_omit_tls):
-        await asyncio.sleep(ready_at - world.now)
-        await answer(*arguments, may_omit_tls=may_omit_tls)
-
-    monkeypatch.setattr(link_limits, "BUSY_SECONDS_PER_PEER", 10)
+async def test_the_lag_of_a_large_start_does_not_count_as_waiting(world, monkeypatch):
     monkeypatch.setattr(limits, "FEW_UNCONNECTED", 1)
-    monkeypatch.setattr(limits, "BUSY_SECONDS_PER_MISSING", 8)
-    _, start = await start_beside_blocked_loops(world, 0.1, 0.1)
-    answer, ready_at = Sockets.answer, world.now + 20
-    monkeypatch.setattr(Sockets, "answer", answer_late)
+    _, start = await start_beside_blocked_loops(world, 16, 16)
+    await asyncio.sleep(1)
+    block_loop(world, world.hosts[-1], 6)
     assert await start == 3
 
 

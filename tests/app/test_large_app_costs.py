@@ -13,10 +13,14 @@ import pytest
 import gossip.sim
 from gossip._app import limits
 from gossip._app.context import AppContext
+from gossip._app.ownership.feature import Ownership
 from gossip._app.ownership.view import Servers
 from gossip._app.values.codec import unpack
+from gossip._link.ack_monitor import AckMonitor
+from gossip._link.sockets import Sockets
 from tests.app.pool import Pool, on
 from tests.app.site import block_loop
+from tests.support.calls import count_calls
 
 SIZE = int(os.environ.get("GOSSIP_TEST_MEMBERS", "12"))
 FEATURES = "function", "job", "task", "limit", "cache", "presence"
@@ -154,6 +158,26 @@ async def test_a_surge_beside_a_blocked_loop_sends_no_whole_vouches(world, recei
     check_bytes(
         "a surge, on each new connection", received.bytes.total() / connections, 1200 + 20 * SIZE
     )
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_member_rarely_wakes_while_a_newcomer_does_not_answer_it(world, monkeypatch):
+    async def lose_one(*_, may_omit_tls):
+        monkeypatch.setattr(Sockets, "answer", answer)
+        await asyncio.Future()
+
+    pool, answer = Pool(world, with_function), Sockets.answer
+    await pool.add(3)
+    monkeypatch.setattr(limits, "RECHECK_SECONDS_PER_MEMBER", 1)
+    monkeypatch.setattr(Sockets, "answer", lose_one)
+    await pool.add()
+    await pool.add()  # its list tells all members of the first newcomer
+    await asyncio.sleep(2)
+    ack_checks = count_calls(monkeypatch, AckMonitor, "_check_all")
+    refreshes = count_calls(monkeypatch, Ownership, "_refresh_view")
+    await asyncio.sleep(2)
+    assert ack_checks == []
+    assert sum(each.settled for (each,) in refreshes) == 1
 
 
 @gossip.sim.test(seeds=1)

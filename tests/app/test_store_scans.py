@@ -20,6 +20,7 @@ from tests.app.counters import SPACE, URL, count, counter, each_is, entries, sto
 from tests.app.fleet import Fleet
 from tests.app.pool import Pool, on, story_test
 from tests.app.site import block_loop
+from tests.support.calls import count_calls
 
 SIZE = int(os.environ.get("GOSSIP_TEST_MEMBERS", "8"))
 KEYS = [f"k{number}" for number in range(15 * SIZE)]
@@ -38,18 +39,6 @@ def scanners(monkeypatch):
     names, scan = [], ModelEngine.scan
     monkeypatch.setattr(ModelEngine, "scan", listed_scan)
     return names
-
-
-def calls_of(monkeypatch, cls, method):
-    """Lists the instance of each call."""
-
-    def listed(instance, *arguments):
-        instances.append(instance)
-        return original(instance, *arguments)
-
-    instances, original = [], getattr(cls, method)
-    monkeypatch.setattr(cls, method, listed)
-    return instances
 
 
 def site(app, worker):
@@ -139,7 +128,7 @@ async def test_members_that_wait_for_a_scan_rarely_wake(world, monkeypatch, is_b
     pool = await start(world, 6)
     first, *_, last = by_rank(pool)
     monkeypatch.setattr(scans, "SCAN_FETCH_RATE", 10)
-    checks = calls_of(monkeypatch, scans.Scans, "_check_stall")
+    checks = count_calls(monkeypatch, scans.Scans, "_check_stall")
     model_at(URL).fail("hang", first.name)
     if is_blocked:
         block_loop(world, first.host, 1.5)
@@ -151,9 +140,9 @@ async def test_members_that_wait_for_a_scan_rarely_wake(world, monkeypatch, is_b
 @once
 async def test_a_newcomer_does_not_refresh_for_each_member(world, monkeypatch):
     pool = await start(world, 12)
-    refreshes = calls_of(monkeypatch, Ownership, "_refresh_view")
+    refreshes = count_calls(monkeypatch, Ownership, "_refresh_view")
     [new] = await pool.add()
-    assert 0 < sum(each.app.local.name == new.name for each in refreshes) < 12
+    assert 0 < sum(each.app.local.name == new.name for (each,) in refreshes) < 12
 
 
 # Faults of the member that scans.
@@ -182,6 +171,18 @@ async def test_the_next_member_scans_if_the_first_fails(world, monkeypatch, scan
     assert {*scanners} == {first.name, others[0].name}
     model_at(URL).heal()
     await all_loaded(pool, within=10)
+
+
+@once
+async def test_many_owners_wait_longer_for_a_busy_scanner(world, monkeypatch, scanners):
+    pool = await start(world, 6)
+    first, *_, last = by_rank(pool)
+    monkeypatch.setattr(scans, "SCAN_SECONDS_PER_OWNER", 1)
+    scanners.clear()
+    block_loop(world, first.host, 4)
+    pool.kill(last)
+    await all_loaded(pool, within=6)
+    assert {*scanners} == {first.name}
 
 
 async def fail_during_a_scan(pool, monkeypatch, scanners, fault):

@@ -42,7 +42,7 @@ def test_a_connection_ends_when_its_process_has_failed_restarted_or_moved(before
 class Socket:
     """A monitored connection, and the kernel's view of it."""
 
-    paused, accepted, is_open = False, True, True
+    paused, is_open = False, True
 
     def __init__(self, monkeypatch, **state):
         self.loop, self.checks, self.died = asyncio.get_running_loop(), 0, None
@@ -93,7 +93,6 @@ async def test_slow_acks_keep_a_connection(world, monkeypatch):
     [
         ({}, False),
         ({"paused": True}, True),
-        ({"accepted": False}, True),
         ({"unacknowledged": 1}, True),
         ({"paused": True, "is_open": False}, False),
     ],

@@ -22,6 +22,7 @@ from gossip._store.limits import (
     SCAN_ALONE_MEMBERS,
     SCAN_ATTEMPTS,
     SCAN_FETCH_RATE,
+    SCAN_SECONDS_PER_OWNER,
     SCAN_STALL_SECONDS,
 )
 from gossip._store.rows import Row
@@ -94,7 +95,10 @@ class Scans:
             self._timeouts_of_calls.remove(timeout)
 
     def _timeout(self) -> float:
-        return min([SCAN_STALL_SECONDS, *self._timeouts_of_calls])
+        return min([self._stall_seconds(), *self._timeouts_of_calls])
+
+    def _stall_seconds(self) -> float:
+        return max(SCAN_STALL_SECONDS, len(self._owners().names) * SCAN_SECONDS_PER_OWNER)
 
     async def pages(self, space: str) -> AsyncGenerator[list[Row], None]:
         """Yields the rows of this member, without values. Rows of other members, and repeats, may
@@ -154,10 +158,10 @@ class Scans:
 
     async def _fetch(self, peer: Peer, space: str, progress_at: float) -> Page:
         async def request() -> Page | None:
-            start_within = self._timeout() / 4
+            start_within = min(self._timeout(), SCAN_STALL_SECONDS) / 4
             with suppress(RequestError, TimeoutExpired):
                 return await self._shared.fetch.request(
-                    peer, SCAN_STALL_SECONDS, space, start_within
+                    peer, self._stall_seconds(), space, start_within
                 )
             return None
 

@@ -59,13 +59,15 @@ async def test_a_start_that_lacks_many_sessions_waits_12_s(world, monkeypatch, b
     assert await start == peers
 
 
+@pytest.mark.parametrize(("bound", "peers"), [(3, 3), (0.25, 1)])
 @gossip.sim.test(seeds=1)
-async def test_the_lag_of_a_large_start_does_not_count_as_waiting(world, monkeypatch):
+async def test_its_own_lag_extends_a_large_start_up_to_a_bound(world, monkeypatch, bound, peers):
+    monkeypatch.setattr(limits, "LAG_SECONDS_PER_MISSING", bound)
     monkeypatch.setattr(limits, "FEW_UNCONNECTED", 1)
     _, start = await start_beside_blocked_loops(world, 16, 16)
     await asyncio.sleep(1)
     block_loop(world, world.hosts[-1], 6)
-    assert await start == 3
+    assert await start == peers
 
 
 @pytest.mark.slow

@@ -173,7 +173,7 @@ async def test_a_member_rarely_wakes_while_a_newcomer_does_not_answer_it(world, 
     await pool.add()
     await pool.add()  # its list tells all members of the first newcomer
     await asyncio.sleep(2)
-    ack_checks = count_calls(monkeypatch, AckMonitor, "_check_all")
+    ack_checks = count_calls(monkeypatch, AckMonitor, "_check")
     refreshes = count_calls(monkeypatch, Ownership, "_refresh_view")
     await asyncio.sleep(2)
     assert ack_checks == []

@@ -24,6 +24,8 @@ PAGE = ROOT / "docs/internals/benchmarks.md"
 PICTURES = ROOT / "docs/internals/pictures"
 BEGIN, END = "<!-- measured: begin -->", "<!-- measured: end -->"
 WIDTH, LABELS, ROW = 720, 230, 26
+# `ping_times` publishes the ping beside Go, with the default driver and 1,000 members.
+ONLY_GATED = "ping_go", "ping_go_uncompressed"
 
 
 def bars(name: str, title: str, unit: str, values: Mapping[str, float]) -> str:
@@ -66,7 +68,6 @@ def swarm(runs: Mapping[str, Mapping[str, float]]) -> dict[str, float]:
 def pictures(extra: Mapping[str, Any]) -> list[str]:
     order = ("C, bare echo", "C", "uvloop, all envelopes", "asyncio, all envelopes", "asyncio")
     ping = {name: extra["ping"][name] for name in order}
-    ping |= {name: cost for name, cost in extra["ping"].items() if name.startswith("Go")}
     known = {
         f"{int(size):,} members": cost for size, cost in extra["core_known_by_members"].items()
     }
@@ -126,7 +127,8 @@ def main() -> None:
         absent = (f"not measured: {name}" for name in figures.absent())
         raise SystemExit("\n".join([*absent, *tables.verdict(figures), "the page is not written"]))
     day = time.strftime("%Y-%m-%d", time.localtime(FIGURES.stat().st_mtime))
-    subjects = (table(*each) for each in tables.by_subject(figures.results()).items())
+    shown = [each for each in figures.results() if each.figure.name not in ONLY_GATED]
+    subjects = (table(*each) for each in tables.by_subject(shown).items())
     heading = f"Measured on {day}: {run['machine']}; built for {run['build']}."
     body = "\n\n".join([BEGIN, heading, *subjects, *pictures(run["extra"]), END])
     page = PAGE.read_text()

@@ -42,9 +42,10 @@ LARGE = 15  # members, of which three are few enough for a sweep
 class Pool:
     """Nodes n1, n2 and so on, with a key, at addresses that stay theirs when they are replaced."""
 
-    def __init__(self, stack, release):
+    def __init__(self, stack, release, **settings):
         self.stack = stack
         self.release = release  # of its old nodes
+        self.settings = settings  # of today's nodes
         self.network = Network()
         stack.callback(self.network.close)
         self.nodes = {}
@@ -65,6 +66,8 @@ class Pool:
         release = self.release if old else None
         host = self.network.host(number)
         node = Node(name, host, release=release, seeds=seeds, driver=driver)
+        if not old:
+            node.settings |= self.settings
         self.nodes[name] = await self.stack.enter_async_context(node)
         self.replaced.append((name, began, time.monotonic()))
 
@@ -111,10 +114,10 @@ class Pool:
 
 
 @asynccontextmanager
-async def pool_of(release, old, size=SIZE):
+async def pool_of(release, old, size=SIZE, **settings):
     """A pool in which the nodes of these numbers are of that release."""
     async with AsyncExitStack() as stack:
-        pool = Pool(stack, release)
+        pool = Pool(stack, release, **settings)
         try:
             await pool.start(1, old=1 in old)
             others = range(2, size + 1)
@@ -198,7 +201,8 @@ async def test_a_pool_of_both_releases_works_as_one(release):
 async def test_a_quick_restart_is_told_by_nodes_that_know_processes(release):
     """Those of the first release say nothing, and pass on that the node is there. A node that has
     heard only from them which process it was cannot tell."""
-    async with pool_of(release, old={1, 2, 3}) as pool:
+    # Otherwise today's nodes report the crash to the first release, before the restart.
+    async with pool_of(release, old={1, 2, 3}, crash_evidence=release != FIRST) as pool:
         await everything_reaches_everybody(pool, "first")
         await pool.restart("n6")
         await pool.all_see_all()

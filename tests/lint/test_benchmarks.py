@@ -17,7 +17,7 @@ PUBLISHED = [each for each in Figures({}, PROCESSOR_OF_README).declared.values()
 HELD_BY_TESTS = {
     "0.29 s": ("tests/interop/test_killed_server.py", "a_killed_server_is_known_within_a_second"),
     "0.47 s": ("tests/sim/test_silence.py", "a_lost_host_within_six_tenths_of_a_second"),
-    "7 to 12 s": ("tests/sim/test_flap_damping.py", "a_lossy_member_is_soon_out_of_use"),
+    "no wrong count": ("tests/large/checks.py", "wrong_counts"),
     "never": ("tests/interop/test_busy.py", "with_the_thread_driver_nobody_suspects_it"),
 }
 

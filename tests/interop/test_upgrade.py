@@ -201,7 +201,7 @@ async def test_a_pool_of_both_releases_works_as_one(release):
 async def test_a_quick_restart_is_told_by_nodes_that_know_processes(release):
     """Those of the first release say nothing, and pass on that the node is there. A node that has
     heard only from them which process it was cannot tell."""
-    # Otherwise today's nodes report the crash to the first release, before the restart.
+    # With `crash_evidence`, the first release would hear of the crash before the restart.
     async with pool_of(release, old={1, 2, 3}, crash_evidence=release != FIRST) as pool:
         await everything_reaches_everybody(pool, "first")
         await pool.restart("n6")

@@ -115,12 +115,19 @@ async def test_key_and_label_come_from_options_or_the_environment(bind, tmp_path
         for given, missing in ([], "--label"), (["--label", "shop"], "--key-file"):
             refused = await run("members", *given)
             assert (refused.exit_code, f"pool with {missing}" in refused.stderr) == (3, True)
-            assert "Also: no " not in refused.stderr
         for command in COMMANDS:
             assert (await run(*command, "--label", "shop", "--key-file", file)).exit_code == 0
         monkeypatch.setenv("GOSSIP_LABEL", "shop")
         monkeypatch.setenv("GOSSIP_KEY_FILE", file)
         assert await statuses() == {"a": "alive"}
+
+
+@pytest.mark.parametrize("given", [[], ["--label", "shop"]], ids=["label", "key"])
+async def test_a_missing_label_or_key_is_reported_without_other_advice(bind, given):
+    async with serf_node("a", bind=bind, key=POOL, label="shop"):
+        refused = await run("members", *given)
+    assert refused.exit_code == 3
+    assert "Also: no " not in refused.stderr
 
 
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda command: command[0])

@@ -16,8 +16,10 @@ import gossip
 from gossip._core import capability_bit, encode_message
 from gossip._link import frames
 from gossip._link import limits as link_limits
+from gossip._link.ack_monitor import AckMonitor
 from gossip._link.frames import Hello, frame
 from gossip._tls.pool_tls import PoolSSLContext
+from gossip._tls.transport import TLSTransport
 from gossip._topics import limits
 from tests.support.nodes import SECONDS_MAX, blocking_node, serf_node, stranger
 from tests.support.waiting import until
@@ -100,17 +102,40 @@ async def test_another_thread_may_publish():
         assert await news.get() == gossip.TopicMessage(b"hello", "a")
 
 
+def client_hello(node):
+    sent = ssl.MemoryBIO()
+    tls = PoolSSLContext(node.keyring, "topics", server=False).wrap_bio(ssl.MemoryBIO(), sent)
+    with contextlib.suppress(ssl.SSLWantReadError):
+        tls.do_handshake()
+    return frames.MARK + sent.read()
+
+
+async def test_a_node_monitors_the_acks_of_its_tls_response(monkeypatch):
+    """A handshake can wait in a queue for longer than a new socket is monitored."""
+    steps = []
+    receive = TLSTransport.data_received
+
+    def respond(tls, data):
+        receive(tls, data)
+        steps.append("respond")
+
+    monkeypatch.setattr(TLSTransport, "data_received", respond)
+    monkeypatch.setattr(AckMonitor, "watch", lambda *_: steps.append("monitor"))
+    async with serf_node("a", **ON, key=KEY) as node:
+        reader, writer = await asyncio.open_connection(*node.address)
+        with contextlib.closing(writer):
+            writer.write(client_hello(node))
+            assert await reader.read(1)
+            assert "monitor" in steps[steps.index("respond") :]
+
+
 @pytest.mark.skipif(not hasattr(socket, "TCP_INFO"), reason="only Linux reports the state of TCP")
 @pytest.mark.parametrize("gives_up", [False, True])
 async def test_a_caller_that_has_given_up_costs_no_key_exchange(gives_up):
     async with serf_node("a", **ON, key=KEY) as node:
-        sent = ssl.MemoryBIO()
-        tls = PoolSSLContext(node.keyring, "topics", server=False).wrap_bio(ssl.MemoryBIO(), sent)
-        with contextlib.suppress(ssl.SSLWantReadError):
-            tls.do_handshake()
         reader, writer = await asyncio.open_connection(*node.address)
         with contextlib.closing(writer):
-            writer.write(frames.MARK + sent.read())
+            writer.write(client_hello(node))
             if gives_up:
                 writer.write_eof()
             assert (await reader.read(1) == b"") is gives_up

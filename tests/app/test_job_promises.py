@@ -13,6 +13,7 @@ import pytest
 
 import gossip.consensus
 import gossip.sim
+from gossip._app import limits
 from gossip._app.jobs import grouped, owned, slots, stored
 from gossip._app.ownership.feature import Ownership
 from gossip._store.model import model_at
@@ -255,6 +256,13 @@ STORIES = (
 @gossip.sim.test(seeds=SEEDS)
 async def test_each_slot_runs_as_often_as_promised(world, story):
     await story(world)
+
+
+@pytest.mark.parametrize("seed", [174, 265, 335])
+def test_no_vouch_lets_a_newcomer_overlap_a_run_that_a_sync_has_announced(monkeypatch, seed):
+    """With these seeds, one newcomer settles by a sync during a run, and then a second joins."""
+    monkeypatch.setattr(limits, "FEW_MEMBERS", 0)
+    gossip.sim.World(seed).play(deploys)
 
 
 def keep_claims_local(patch):

@@ -13,7 +13,6 @@ import pytest
 
 import gossip.consensus
 import gossip.sim
-from gossip._app import limits
 from gossip._app.jobs import grouped, owned, slots, stored
 from gossip._app.ownership.feature import Ownership
 from gossip._store.model import model_at
@@ -258,11 +257,37 @@ async def test_each_slot_runs_as_often_as_promised(world, story):
     await story(world)
 
 
-@pytest.mark.parametrize("seed", [174, 265, 335])
-def test_no_vouch_lets_a_newcomer_overlap_a_run_that_a_sync_has_announced(monkeypatch, seed):
-    """With these seeds, one newcomer settles by a sync during a run, and then a second joins."""
-    monkeypatch.setattr(limits, "FEW_MEMBERS", 0)
-    gossip.sim.World(seed).play(deploys)
+@gossip.sim.test(seeds=2)
+async def test_a_long_run_does_not_overlap_after_a_join_a_crash_and_another_join(world):
+    """The crash settles the first newcomer by a sync. Its vouch must not cover the running jobs."""
+    running, overlaps = set(), []
+
+    def declare(app, worker):
+        for number in range(90):  # so that some job moves to both newcomers in turn
+
+            async def job(slot, number=number):
+                if number in running:
+                    overlaps.append((number, worker.name))
+                elif worker.name == "w1":
+                    running.add(number)
+                    await asyncio.sleep(20)
+                    running.remove(number)
+
+            job.__name__ = f"job{number}"
+            app.every(PERIOD)(job)
+
+    pool = Pool(world, declare)
+    await pool.add()
+    _, crashed = await pool.add(2)
+    await asyncio.sleep(2 * PERIOD)
+    pool.start()
+    await asyncio.sleep(0.5)
+    pool.kill(crashed)
+    await asyncio.sleep(1)
+    await pool.add()
+    await asyncio.sleep(3 * PERIOD)
+    assert running
+    assert not overlaps
 
 
 def keep_claims_local(patch):

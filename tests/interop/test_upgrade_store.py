@@ -10,7 +10,15 @@ import pytest
 
 from tests.interop.lab.addresses import Network
 from tests.interop.lab.child import Child
-from tests.interop.lab.releases import COMPLAINTS, FIFTH, SEVENTH, SIXTH, START_SECONDS, site_of
+from tests.interop.lab.releases import (
+    COMPLAINTS,
+    EIGHTH,
+    FIFTH,
+    SEVENTH,
+    SIXTH,
+    START_SECONDS,
+    site_of,
+)
 from tests.support.postgres import Postgres
 from tests.support.waiting import until
 
@@ -21,7 +29,7 @@ LIMIT = 10
 pytestmark = [
     pytest.mark.cell(processes=3, seconds=20),
     pytest.mark.parametrize("engine", ["folder", "postgresql"]),
-    pytest.mark.parametrize("release", [FIFTH, SIXTH, SEVENTH]),
+    pytest.mark.parametrize("release", [FIFTH, SIXTH, SEVENTH, EIGHTH]),
 ]
 
 

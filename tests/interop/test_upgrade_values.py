@@ -12,7 +12,7 @@ import pytest
 import gossip
 from tests.interop import values_app
 from tests.interop.lab.addresses import Network
-from tests.interop.lab.releases import FIFTH, FOURTH, SEVENTH, SIXTH, START_SECONDS, site_of
+from tests.interop.lab.releases import EIGHTH, FIFTH, FOURTH, SEVENTH, SIXTH, START_SECONDS, site_of
 
 SHAPES = 1500
 APP_IN_USE = asyncio.Lock()
@@ -51,7 +51,7 @@ async def worker(name, host, seeds, release):
 
 
 @pytest.mark.cell(processes=2, seconds=20)
-@pytest.mark.parametrize("earlier", [FOURTH, FIFTH, SIXTH, SEVENTH])
+@pytest.mark.parametrize("earlier", [FOURTH, FIFTH, SIXTH, SEVENTH, EIGHTH])
 async def test_calls_and_entries_pass_through_an_upgrade_and_a_rollback(earlier):
     lines = ["hi", values_app.Author(name="a"), (date(2030, 1, 2), 3)]
     async with APP_IN_USE, contextlib.AsyncExitStack() as stack:

@@ -147,6 +147,17 @@ async def test_a_node_that_has_not_joined_says_so(world):
 
 
 @gossip.sim.test(seeds=1)
+async def test_an_unknown_service_names_the_label_of_a_lone_node_and_else_the_variable(world):
+    async with balanced(world, label="shop") as (services, balancer):
+        with pytest.raises(gossip.UnavailableError, match=r"alone .* label \(here 'shop'\)"):
+            await call(balancer)
+        async with gossip.Node("b", seeds=["a"], label="shop"):
+            await services.node.wait_for(2)
+            with pytest.raises(gossip.UnavailableError, match="GOSSIP_SERVICE"):
+                await call(balancer)
+
+
+@gossip.sim.test(seeds=1)
 async def test_a_closed_node_refuses_new_requests_and_lets_others_finish(world):
     async with balanced(world, 1) as (_, balancer):
         with next(balancer.attempts("web")) as attempt:

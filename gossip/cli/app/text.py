@@ -24,7 +24,8 @@ _UNREPORTED = {
 
 def print_app(app: Row, out: Output) -> None:
     name = "whose workers do not report its name" if app["name"] is None else app["name"]
-    out.line(f"app {name}, {counted(len(app['workers']), 'worker')}")
+    running = sum(each["status"] != "failed" for each in app["workers"])
+    out.line(f"app {name}, {counted(running, 'worker')}")
     for section, columns in _TABLES.items():
         _table(out, columns, app[section])
         if section == "functions" and len(app["workers"]) > 1:

@@ -11,14 +11,34 @@ import asyncio
 import contextlib
 import os
 import signal
+import sys
 import threading
+import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from types import FrameType
 from typing import Any
 
+from gossip._host.hooks import ASGI_SERVERS
 from gossip._host.signals import SIGNALS, OwnHandler, own_handler
 from gossip.errors import StateError
+
+
+def is_task_of_server() -> bool:
+    """Whether an ASGI server has called the current code, as in a lifespan. That server needs the
+    signals: it would go on serving after the node's block has ended.
+
+    Only the frames of the task count, because a forked child inherits its parent's stack.
+    """
+    task = asyncio.current_task()
+    outermost = getattr(task and task.get_coro(), "cr_frame", None)
+    for frame, _ in traceback.walk_stack(sys._getframe()):
+        module = frame.f_globals.get("__name__", "")
+        if module.partition(".")[0] in ASGI_SERVERS or module == "starlette.testclient":
+            return True
+        if frame is outermost:
+            break
+    return False
 
 
 class ShutdownSignals(OwnHandler, ABC):

@@ -9,6 +9,8 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Protocol, TypeAlias
 from weakref import WeakKeyDictionary
 
+ASGI_SERVERS = ("uvicorn", "gunicorn", "hypercorn", "granian", "daphne")
+
 _Work: TypeAlias = Callable[..., Coroutine[Any, Any, Any]]
 
 

@@ -27,7 +27,7 @@ from types import FrameType
 from typing import Any, TypeAlias
 from weakref import WeakKeyDictionary
 
-from gossip._host import phases
+from gossip._host import ddtrace, phases
 from gossip._host.gunicorn_master import Master, current_worker
 from gossip._host.hooks import Serve, Service, expect_no_successor, is_main_thread, wrap_once
 from gossip._io.patching import may_patch
@@ -134,14 +134,14 @@ def _wrap_serve(serve: _Method) -> _Method:
         if not _would_be_killed():
             await serve(server, *args, **kwargs)
             return
-        is_terminated = False
+        is_terminated, previous = False, signal.getsignal(signal.SIGTERM)
 
         def postpone(*_: object) -> None:
             nonlocal is_terminated
             if signal.SIGTERM in getattr(server, "_captured_signals", ()):
                 is_terminated = True
             else:  # the server does not handle signals, so it would never stop
-                signal.signal(signal.SIGTERM, signal.SIG_DFL)
+                signal.signal(signal.SIGTERM, previous)
                 signal.raise_signal(signal.SIGTERM)
 
         signal.signal(signal.SIGTERM, postpone)
@@ -149,7 +149,7 @@ def _wrap_serve(serve: _Method) -> _Method:
             await serve(server, *args, **kwargs)
         finally:
             if signal.getsignal(signal.SIGTERM) is postpone:
-                signal.signal(signal.SIGTERM, signal.SIG_DFL)  # a second signal ends the process
+                signal.signal(signal.SIGTERM, previous)  # a second signal ends the process
             if is_terminated:
                 await _leave_and_terminate(at_once=server.force_exit)
 
@@ -159,8 +159,9 @@ def _wrap_serve(serve: _Method) -> _Method:
 def _would_be_killed() -> bool:
     """Whether the process would die when uvicorn, running in this thread, raises SIGTERM again. PID
     1 of a container would not die: the kernel drops the signal, and `serve` returns."""
-    has_no_handler = signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
-    return is_main_thread() and has_no_handler and os.getpid() != 1
+    handler = signal.getsignal(signal.SIGTERM)
+    is_fatal = handler == signal.SIG_DFL or ddtrace.kills_process(handler)
+    return is_main_thread() and is_fatal and os.getpid() != 1
 
 
 async def _leave_and_terminate(at_once: bool) -> None:

@@ -15,7 +15,7 @@ from types import FrameType
 from typing import Any
 
 from gossip._host import daphne, development_servers, gunicorn, uvicorn, uwsgi
-from gossip._host.hooks import Serve, Service
+from gossip._host.hooks import ASGI_SERVERS, Serve, Service
 from gossip._io.patching import may_patch
 
 _WATCHERS: dict[str, Callable[[Any, Serve], None]] = {
@@ -26,7 +26,6 @@ _WATCHERS: dict[str, Callable[[Any, Serve], None]] = {
     "django.core.servers.basehttp": development_servers.watch_django,
     "werkzeug.serving": development_servers.watch_werkzeug,
 }
-_ASGI_SERVERS = ("uvicorn", "gunicorn", "hypercorn", "granian", "daphne")
 _TEST_CLIENTS = ("starlette.testclient", "werkzeug.test")
 
 _log = logging.getLogger("gossip")
@@ -59,7 +58,7 @@ async def attach_in_lifespan(service: Service) -> bool:
         return True
     for module in callers:
         package = module.partition(".")[0]
-        if package in _ASGI_SERVERS:
+        if package in ASGI_SERVERS:
             await service.started.call(service.register_when_listening, package)
             return True
     return False

@@ -17,6 +17,7 @@ from dataclasses import fields
 from typing import Any, ClassVar, NamedTuple, TypeAlias, TypeVar
 
 from gossip._util.text import duration
+from gossip._util.tracebacks import hides_settings
 from gossip.errors import UnknownSettingError
 
 T = TypeVar("T")
@@ -209,6 +210,7 @@ def _reject_unknown_names(cls: type[T]) -> type[T]:
         for name, hint in init.__annotations__.items()
     }
 
+    @hides_settings
     @functools.wraps(init)
     def checked(self: T, *args: object, **given: object) -> None:
         unknown = {name: _suggest(name, known) for name in given if name not in known}

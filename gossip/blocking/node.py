@@ -13,6 +13,7 @@ from gossip._runtime.handles import pool_keys, queries
 from gossip._runtime.handles.sync_iterator import SyncIterator
 from gossip._serf.coordinates import Coordinate
 from gossip._util.docstrings import documented_by
+from gossip._util.tracebacks import hides_settings
 from gossip._util.validation import check_timeout
 from gossip.blocking.memberlist import Memberlist, require_thread_driver
 from gossip.blocking.topic import Topic
@@ -144,6 +145,7 @@ class Node(Memberlist):
 
     _twin: ClassVar[type[node.Node]] = node.Node
 
+    @hides_settings
     def __init__(
         self,
         name: str | None = None,

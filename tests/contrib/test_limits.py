@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import limits
 import limits.aio.strategies
 import pytest
+import yaml
 from limits.storage import storage_from_string
 
 import gossip
@@ -163,3 +164,12 @@ def test_a_storage_starts_its_node_at_once_unless_flask_may_bring_one(monkeypatc
         monkeypatch.delitem(sys.modules, "gossip.contrib.flask")
     assert storage_from_string("gossip://shop", name="own")._app.find()
     assert (storage_from_string("gossip://")._app.find() is None) == waits_for_flask
+
+
+def test_yaml_can_dump_the_stats_of_a_node_with_the_default_storage():
+    with gossip.blocking.Node() as node:
+        storage = storage_from_string("gossip://", node=node)
+        assert limits.strategies.FixedWindowRateLimiter(storage).hit(THREE)
+        stats = node.stats()
+    assert "limits" in yaml.safe_load(yaml.safe_dump(stats.apps))
+    assert "limits" in yaml.safe_load(yaml.safe_dump(stats.as_dict()))["apps"]

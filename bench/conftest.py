@@ -1,11 +1,8 @@
 """How benchmarks compare, and how a run is judged.
 
 A run exits 1 if a figure misses its gate, and 2 if a benchmark could not measure. A benchmark that
-misses a timed gate runs twice more, and the median of the three figures counts. The results are
-written to build/bench/figures.json.
-
-`-m core`, which every change must pass, uses the general gates on each processor. There a timed
-benchmark that misses its gate runs once more, and the second figure counts.
+misses a timed gate runs once more, and the second figure counts. The results are written to
+build/bench/figures.json.
 """
 
 from __future__ import annotations
@@ -34,10 +31,9 @@ PACKAGE = Path(gossip._core.__file__).resolve().parent
 os.environ["PYTHONPATH"] = f"{PACKAGE.parent}{os.pathsep}{ROOT}"
 
 from bench.support import counts, lab, packets, tables  # noqa: E402
-from bench.support.figures import DECLARED, TARGETS, Figures  # noqa: E402
+from bench.support.figures import DECLARED, Figures  # noqa: E402
 
 ROUNDS, TURNS = 5, 21
-REPEATS = 2
 DISTURBED = 1.2  # the reference loop's time over its best, from which a core counts as shared
 WAIT_SECONDS = 30  # how long one repeated benchmark waits for a core that is not shared
 CORE = "throughput_", "core_", "round_", "memory_"
@@ -48,7 +44,7 @@ A target is what we aim for, and a gate is the limit at which CI fails."""
 ABOUT_SCALE = "Figures in ns are scaled to a reference machine, by a C loop in the same run."
 FIGURES = ROOT / "build" / "bench" / "figures.json"
 _figures = Figures(counts.expected())
-_headlines: dict[tuple[str, str], list[tables.Headline]] = {}
+_headlines: dict[tuple[str, str], tables.Headline] = {}
 _extra: dict[str, Any] = {}
 _reference_times: list[float] = []
 
@@ -77,7 +73,8 @@ PEERS: dict[str, Path | str] = {
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     add = parser.addoption
-    add("--all-targets", action="store_true", help="fail when a gate has no figure")
+    add("--all-targets", action="store_true", help="fail when a figure was not measured")
+    add("--figures", type=Path, default=FIGURES, help="the file for the results")
     add("--tolerance", type=float, default=0.0, help="the share by which a gate may be missed")
     add("--skip-missing-peers", action="store_true", help="instead of failing")
     add("--summary", action="store_true", help="only the summary, unless benchmarks are selected")
@@ -89,8 +86,6 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "summary: part of `python -m bench` without arguments")
     options = config.option
     _figures.tolerance = options.tolerance
-    if options.markexpr != "core":
-        _figures.use_gates_of(tables.processor())
     selected = options.keyword or options.markexpr or options.file_or_dir
     if options.summary and not selected:
         options.markexpr, options.reportchars = "summary", "fE"  # no skip concerns the summary
@@ -133,15 +128,8 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, object]:
     """The repeats come last, when a short disturbance of the machine is over."""
     outcome = yield
-    missed = [it.figure for it in _figures.missed() if not it.figure.is_count]
-    repeats = REPEATS
-    if session.config.option.markexpr == "core":
-        missed = [figure for figure in missed if not figure.name.startswith("memory_")]
-        repeats = 1
-        for figure in missed:
-            del _figures.samples[figure.name]
-    tests = {_figures.tests[figure.name] for figure in missed}
-    for item in [item for item in session.items if item.nodeid in tests] * repeats:
+    tests = _figures.discard_missed_times()
+    for item in [item for item in session.items if item.nodeid in tests]:
         item.ihook.pytest_runtest_protocol(item=item, nextitem=None)
     return outcome
 
@@ -177,14 +165,9 @@ def headline() -> Callable[..., None]:
 
     def add(*fields: Any, **named: Any) -> None:
         row = tables.Headline(*fields, **named)
-        _headlines.setdefault((row.section, row.what), []).append(row)
+        _headlines[row.section, row.what] = row
 
     return add
-
-
-def headlines() -> list[tables.Headline]:
-    """Of a row that was measured again, the median."""
-    return [sorted(its, key=lambda it: it.value)[len(its) // 2] for its in _headlines.values()]
 
 
 @pytest.fixture
@@ -266,7 +249,7 @@ def document() -> dict[str, Any]:
     return {
         "machine": tables.machine(),
         "build": counts.build(),
-        "summary": [asdict(each) for each in headlines()],
+        "summary": [asdict(each) for each in _headlines.values()],
         "figures": {
             (figure := result.figure).name: {
                 "subject": figure.subject,
@@ -278,6 +261,7 @@ def document() -> dict[str, Any]:
                 "meets_target": result.meets_target,
                 "gate": figure.gate and str(figure.gate),
                 "meets_gate": result.meets_gate,
+                "test": _figures.tests[figure.name],
             }
             for result in _figures.results()
         },
@@ -304,10 +288,10 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None, None, None]
             write("nothing was measured")
             session.exitstatus = 2
         return
-    FIGURES.parent.mkdir(parents=True, exist_ok=True)
-    FIGURES.write_text(json.dumps(document(), indent=1) + "\n")
+    given("--figures").parent.mkdir(parents=True, exist_ok=True)
+    given("--figures").write_text(json.dumps(document(), indent=1) + "\n")
     if given("markexpr") == "summary":
-        lines = ["", *tables.summary(headlines(), _figures), "", ABOUT_SUMMARY]
+        lines = ["", *tables.summary(_headlines.values(), _figures), "", ABOUT_SUMMARY]
     else:
         lines = tables.for_terminal(tables.by_subject(_figures.results()))
         if any(each.figure.unit == "ns" for each in _figures.results()):
@@ -318,8 +302,6 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None, None, None]
 def notes(absent: list[str]) -> list[str]:
     """What the reader must know to judge the figures."""
     lines = [f"not measured: {', '.join(absent)}"] if absent else []
-    if tables.processor() not in TARGETS["processors"]:
-        lines.append("This processor has no gates of its own, so the wider general gates apply.")
     if lab.ONE_CORE:
         lines.append("The node shares its one core with the load generator, and so seems slower.")
     if any(each.figure.is_count and not each.figure.gate for each in _figures.results()):

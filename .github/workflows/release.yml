@@ -20,6 +20,7 @@ jobs:
           - {runner: ubuntu-24.04, stages: sim_wide compare}
           - {runner: ubuntu-24.04, stages: interop postgres kubernetes}
           - {runner: ubuntu-24.04, stages: bench_peers bench routing}
+          - {runner: ubuntu-24.04, stages: bench_compare}
           - {runner: ubuntu-24.04-arm, stages: build portable sanitize races interop postgres}
     uses: ./.github/workflows/stages.yml
     with:

@@ -25,7 +25,7 @@ PICTURES = ROOT / "docs/internals/pictures"
 BEGIN, END = "<!-- measured: begin -->", "<!-- measured: end -->"
 WIDTH, LABELS, ROW = 720, 230, 26
 # `ping_times` publishes the ping beside Go, with the default driver and 1,000 members.
-ONLY_GATED = "ping_go", "ping_go_uncompressed"
+NOT_SHOWN = "ping_go", "ping_go_uncompressed"
 
 
 def bars(name: str, title: str, unit: str, values: Mapping[str, float]) -> str:
@@ -121,13 +121,13 @@ def main() -> None:
         if done.returncode != 0:
             raise SystemExit("the page is not written")
     run: dict[str, Any] = json.loads(FIGURES.read_text())
-    figures = Figures(counts.expected(), tables.processor())
+    figures = Figures(counts.expected())
     figures.samples = {name: each["samples"] for name, each in run["figures"].items()}
     if figures.missed() or figures.absent():
         absent = (f"not measured: {name}" for name in figures.absent())
         raise SystemExit("\n".join([*absent, *tables.verdict(figures), "the page is not written"]))
     day = time.strftime("%Y-%m-%d", time.localtime(FIGURES.stat().st_mtime))
-    shown = [each for each in figures.results() if each.figure.name not in ONLY_GATED]
+    shown = [each for each in figures.results() if each.figure.name not in NOT_SHOWN]
     subjects = (table(*each) for each in tables.by_subject(shown).items())
     heading = f"Measured on {day}: {run['machine']}; built for {run['build']}."
     body = "\n\n".join([BEGIN, heading, *subjects, *pictures(run["extra"]), END])

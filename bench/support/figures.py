@@ -53,6 +53,9 @@ class Figure:
     unit: str = ""
     target: Limit | None = None
     gate: Limit | None = None
+    timed: bool = True
+    more_is_better: bool = False
+    worse_because: str = ""
     readme: str = ""
     published: float | None = None
 
@@ -60,10 +63,15 @@ class Figure:
     def is_count(self) -> bool:
         return self.subject == "counts"
 
+    @property
+    def is_compared(self) -> bool:
+        """Whether this figure is compared with the last release, instead of with a gate."""
+        return self.timed and not self.gate
+
 
 def _declared(subject: str, name: str, row: dict[str, Any]) -> Figure:
     limits = {key: Limit.parse(row[key]) for key in ("target", "gate") if key in row}
-    return Figure(name, subject, **(row | limits))
+    return Figure(name, subject, **({"timed": subject != "counts"} | row | limits))
 
 
 DECLARED = {
@@ -88,21 +96,15 @@ class Figures:
 
     Args:
         counts: the expected counts of this build. Without them, no count is gated.
-        processor: the name of this host's processor, which may have gates of its own.
     """
 
-    def __init__(self, counts: Mapping[str, float], processor: str = "") -> None:
+    def __init__(self, counts: Mapping[str, float]) -> None:
         self.declared = dict(DECLARED)
-        self.use_gates_of(processor)
         self.expect(counts)
         self.tolerance = 0.0  # the share by which a figure other than a count may miss its gate
         self.samples: dict[str, list[float]] = {}
         self.tests: dict[str, str] = {}
         self.test = ""  # the one that runs
-
-    def use_gates_of(self, processor: str) -> None:
-        for name, gate in TARGETS["processors"].get(processor, {}).items():
-            self.declared[name] = replace(DECLARED[name], gate=Limit.parse(gate))
 
     def expect(self, counts: Mapping[str, float]) -> None:
         for name, figure in DECLARED.items():
@@ -132,10 +134,16 @@ class Figures:
         """The results that miss their gates."""
         return [result for result in self.results() if result.meets_gate is False]
 
+    def discard_missed_times(self) -> set[str]:
+        """Forgets the times that miss their gates. Returns the tests that measure them again."""
+        names = [result.figure.name for result in self.missed() if result.figure.timed]
+        for name in names:
+            del self.samples[name]
+        return {self.tests[name] for name in names}
+
     def absent(self) -> list[str]:
-        """The names of gated figures that were not measured."""
-        gated = (name for name, figure in self.declared.items() if figure.gate)
-        return [name for name in gated if name not in self.samples]
+        """The names of the figures that were not measured."""
+        return [name for name in self.declared if name not in self.samples]
 
 
 def _with_count(figure: Figure, counts: Mapping[str, float]) -> Figure:

@@ -1,0 +1,27 @@
+#!/bin/sh
+# last_release.sh COMMIT: builds that release in build/bench/COMMIT, for `python -m bench.compare`,
+# and gives it the benchmarks of the checkout, so that both do the same work. Run build.sh first.
+#
+# The builds of tests/interop/peers/released.sh would not do: they are hardly optimised, and the
+# benchmarks' loops in C need the source of the core that they drive.
+set -eu
+cd "$(dirname "$0")/../.."
+python=${PYTHON:-python}
+folder=build/bench/$1
+
+if [ ! -e "$folder/ready" ]; then
+    rm -rf "$folder"
+    mkdir -p "$folder"
+    git archive "$1" | tar -x -C "$folder"
+    (cd "$folder" && "$python" setup.py -q build_ext --inplace)
+    touch "$folder/ready"
+fi
+rm -rf "$folder/bench" "$folder/tests"
+git ls-files --cached --others --exclude-standard bench tests |
+    tar -c --ignore-failed-read --files-from - | tar -x -C "$folder"
+git archive "$1" 'bench/*.pyx' | tar -x -C "$folder"
+git show "$1:bench/targets.toml" > "$folder/released-targets.toml"
+ln -sfn "$PWD/bench/peers/bin" "$folder/bench/peers/bin"
+ln -sfn "$PWD/build/peers" "$folder/build/peers"
+cd "$folder"
+"$python" bench/setup.py -q build_ext --inplace

@@ -16,6 +16,7 @@ from typing import Any
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.feature import Feature
+from gossip._app.peers.capabilities import Capability
 from gossip._io.gevent_compat import held_lock
 from gossip.errors import StateError
 
@@ -25,7 +26,7 @@ def require_possible(
 ) -> None:
     """Any thread may call this. Raises StateError."""
     reason = kind.why_not_late(declaration) if app.serve else None
-    if is_new_kind and 1 in app.protocols.copy().values():
+    if is_new_kind and not app.all_peers_can(Capability.PROTOCOL_2):
         reason = reason or "members with release 0.4.0 would not learn of it"
     if reason:
         raise StateError(f"declare the {kind.kind} {name} before app {app.name} runs: {reason}")

@@ -24,6 +24,7 @@ class Peer(Protocol):
     """One session with a member: a peer of `gossip._link.channel`, or the local member."""
 
     on_request: Callable[[Any, int, bytes], None]
+    capabilities: frozenset[str]  # see peers/capabilities.py
 
     @property
     def name(self) -> str: ...

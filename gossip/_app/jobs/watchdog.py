@@ -13,6 +13,7 @@ from gossip._app.jobs.history import Run
 from gossip._app.jobs.runner import JobRunner
 from gossip._app.jobs.schedule import now
 from gossip._app.metrics import Description
+from gossip._app.peers.capabilities import Capability
 
 
 class Watchdog:
@@ -73,7 +74,7 @@ class Watchdog:
         member of 0.4.0 may hold the lead."""
         app, owner = self._app, self._owner(self.job.name)
         if owner is None:
-            return self.job.spec.group is not None and 1 in app.protocols.values()
+            return self.job.spec.group is not None and not app.all_peers_can(Capability.PROTOCOL_2)
         return owner != app.node.name and owner not in app.peers
 
     def _next_slot(self) -> int:

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from gossip._app.messages import Peer
+from gossip._app.peers.capabilities import Capability
 from gossip.errors import GossipError, RequestError, TimeoutExpired
 
 
@@ -16,6 +17,7 @@ class Loopback:
     """Delivers messages to the local member, in order, in the next turn of the event loop."""
 
     congested = False
+    capabilities: frozenset[str] = frozenset(Capability)
 
     def __init__(
         self, name: str, generation: int, deliver: Callable[[Peer, int | None, bytes], None]

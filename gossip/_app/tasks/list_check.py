@@ -9,7 +9,7 @@ The time counts for each key, because lists that change at every refresh are nev
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import TypeAlias, TypeVar
 
@@ -18,6 +18,7 @@ from xxhash import xxh3_64_intdigest, xxh32_digest
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.messages import Peer
+from gossip._app.peers.capabilities import Capability
 from gossip._app.tasks.listed import ListedKeys
 from gossip._app.tasks.spec import TaskSpec
 from gossip._io.limits import DEPLOY_SECONDS
@@ -33,20 +34,12 @@ class ListCheck:
     """Compares the list of one task.
 
     Args:
-        peers: the members that understand the request.
         request: sends the task's name and a digest to a peer, which calls `respond`.
     """
 
-    def __init__(
-        self,
-        app: AppContext,
-        spec: TaskSpec,
-        keys: ListedKeys,
-        peers: Mapping[str, Peer],
-        request: Request,
-    ) -> None:
+    def __init__(self, app: AppContext, spec: TaskSpec, keys: ListedKeys, request: Request) -> None:
         self._app, self._spec, self._keys = app, spec, keys
-        self._peers, self._request = peers, request
+        self._request = request
         self._patience = max(DEPLOY_SECONDS, limits.TASK_LIST_REFRESHES * spec.refresh)
         self._missing_since: dict[bytes, float] = {}
         self._is_reported = False
@@ -86,9 +79,11 @@ class ListCheck:
             await self._app.until(lambda: self._keys.owners() is not owners)
 
     def _next_peer(self) -> Peer | None:
-        names = [name for name in self._keys.owners().names if name in self._peers]
+        peers = self._app.peers
+        owners = (peers[name] for name in self._keys.owners().names if name in peers)
+        names = [each.name for each in owners if Capability.COMPARE_TASKS in each.capabilities]
         later = [name for name in names if name > self._app.local.name]
-        return self._peers[(later or names)[0]] if names else None
+        return peers[(later or names)[0]] if names else None
 
     async def _missing_at(self, peer: Peer) -> dict[bytes, float]:
         """Returns the keys that the peer lacks, each with the time when it was first missed."""

@@ -53,7 +53,9 @@ def _check_skipped(owners, member):
     assert member.is_at_rest(owners.phase), "a refresh skipped a change"
     if not owners._takes_part:
         return
-    has_released = member.term.synced or (member.term.released and not owners._by_syncs)
+    has_released = member.term.synced or (
+        member.term.released and not owners._syncs.replace_releases
+    )
     is_awaited = bool(member.epoch and not has_released)
     assert is_awaited == (member in owners.members.unreleased), "a refresh skipped a release"
     if not owners._role.version:
@@ -68,9 +70,10 @@ def _check_skipped(owners, member):
         term=owners._term,
         seen=term,
         epoch=member.epoch,
-        released=owners._ordered and member.given.release == (term, owners.phase == "draining"),
+        released=owners._syncs.is_ordered
+        and member.given.release == (term, owners.phase == "draining"),
         acknowledged=member.done,
-        syncs=owners._syncs,
+        syncs=owners._syncs.are_needed,
         synced=0,
         held=b"",
     )

@@ -77,6 +77,7 @@ class Record(Converter):
         direct: bool = False,
         inspect: Callable[[Any, Notes], dict[str, bytes] | None] | None = None,
         further: Iterable[str] = (),
+        known: Iterable[str] | None = None,
     ) -> None: ...
 
 @final
@@ -84,6 +85,37 @@ class TypedDict(Record): ...
 
 @final
 class Model(Record): ...
+
+@disjoint_base
+class FastPath(Converter):
+    def __init__(self, general: Adapted) -> None: ...
+
+@final
+class FastEnum(FastPath):
+    def __init__(self, general: Adapted, members: dict[Any, Any]) -> None: ...
+
+@final
+class FastLiteral(FastPath):
+    def __init__(self, general: Adapted, pairs: Iterable[tuple[object, object]]) -> None: ...
+
+@final
+class FastAwareDatetime(FastPath):
+    def __init__(self, general: Adapted, validate: Callable[[Any], object]) -> None: ...
+
+@final
+class FastDecimal(FastPath): ...
+
+@final
+class FastUuid(FastPath): ...
+
+@final
+class FastDate(FastPath): ...
+
+@final
+class FastDatetime(FastPath): ...
+
+@final
+class FastTimedelta(FastPath): ...
 
 @final
 class Optional(Converter):

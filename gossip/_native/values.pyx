@@ -12,9 +12,20 @@ cimport cython
 from cpython.bytes cimport PyBytes_AsString, PyBytes_FromStringAndSize
 from cpython.float cimport PyFloat_AsDouble
 from cpython.list cimport PyList_GetItem, PyList_New
-from cpython.long cimport PyLong_AsLongLongAndOverflow
+from cpython.long cimport (
+    PyLong_AsLong,
+    PyLong_AsLongLongAndOverflow,
+    PyLong_AsUnsignedLongLong,
+    PyLong_AsUnsignedLongLongMask,
+)
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
-from cpython.object cimport PyObject, PyObject_GenericGetAttr, PyObject_GenericSetAttr
+from cpython.number cimport PyNumber_Lshift, PyNumber_Rshift
+from cpython.object cimport (
+    PyObject,
+    PyObject_CallObject,
+    PyObject_GenericGetAttr,
+    PyObject_GenericSetAttr,
+)
 from cpython.ref cimport Py_INCREF
 from cpython.unicode cimport PyUnicode_DecodeUTF8
 from libc.stdint cimport int8_t, int64_t, uint8_t, uint32_t, uint64_t
@@ -38,6 +49,7 @@ cdef extern from "Python.h":    # declared so that Cython raises no error, or co
     PyObject* new_float "PyFloat_FromDouble" (double value) except NULL
     int set_new_item "PyList_SetItem" (object items, Py_ssize_t index, PyObject* item) except -1
     const char* utf8_or_null "PyUnicode_AsUTF8AndSize" (object text, Py_ssize_t* size)
+    object PyType_GenericAlloc(type kind, Py_ssize_t items)
     void clear_error "PyErr_Clear" ()
 
 include "converting/format.pxi"         # msgpack's type bytes, limits, and notes on what changes
@@ -47,5 +59,7 @@ include "converting/converter.pxi"      # the base class, and the entry points
 include "converting/scalars.pxi"        # scalars, and values without an annotation
 include "converting/containers.pxi"     # collections, tuples and mappings
 include "converting/records.pxi"        # classes with named fields
+include "converting/fast_paths.pxi"     # enums, literals, decimals and UUIDs without Python code
+include "converting/fast_times.pxi"     # the same for dates and times
 include "converting/choices.pxi"        # unions, and other types with several encodings
 include "converting/arguments.pxi"      # the arguments of a call

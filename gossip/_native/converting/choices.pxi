@@ -232,6 +232,10 @@ cdef class Variant(Converter):
         self.options = usual, Wrapped(other, EXT_VARIANT)
 
     cdef int write(self, Writer w, value) except -1:
+        if type(self.other) is FastLiteral and w.depth < DEPTH_MAX:
+            # The value of an enum's member, for which `usual` would raise an exception.
+            if (<FastLiteral>self.other).choice_of(value) is not None:
+                return (<Converter>self.options[1]).write(w, value)
         return write_best(w, self.options, value, None)
 
     cdef object read(self, Reader r):

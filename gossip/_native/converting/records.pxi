@@ -39,9 +39,10 @@ cdef class Record(Converter):
         inspect: called with each value that is sent, and the `Notes`. It may return further items
             for the map, whose values are bytes.
         further: the names of such items that `build` takes.
+        known: if given, `inspect` is called only for a value with other attributes than these.
     """
 
-    cdef object kind, build, inspect
+    cdef object kind, build, inspect, are_known
     cdef dict fields
     cdef frozenset required, further
     cdef Field first
@@ -49,15 +50,21 @@ cdef class Record(Converter):
     cdef bint direct
 
     def __init__(self, kind, dict fields not None, required, build, *, direct=False, inspect=None,
-                 further=()):
+                 further=(), known=None):
         self.kind, self.fields, self.required = kind, fields, frozenset(required)
         self.build, self.direct, self.inspect = build, direct, inspect
         self.further = frozenset(further)
+        self.are_known = None if known is None else frozenset(known).issuperset
         self.first, self.count = linked([*fields.items()]), len(fields)
 
     cdef inline object get(self, value, name):
         # The generic way is faster for a class with `__getattr__`, such as a pydantic model.
         return PyObject_GenericGetAttr(value, name) if self.direct else getattr(value, name)
+
+    cdef inline bint needs_inspection(self, value) except -1:
+        if self.inspect is None:
+            return False
+        return self.are_known is None or not self.are_known(getattr(value, "__dict__", ()))
 
     cdef object in_field(self, str name, error):
         return TypeError(f"{self.kind.__name__}.{name}: {error}")
@@ -71,7 +78,7 @@ cdef class Record(Converter):
     cdef int write(self, Writer w, value) except -1:
         if type(value) is not self.kind:    # a subclass would lose its class and its own fields
             raise mismatch(self.kind.__name__, value)
-        cdef dict further = None if self.inspect is None else self.inspect(value, w)
+        cdef dict further = self.inspect(value, w) if self.needs_inspection(value) else None
         cdef Field field = self.first
         w.enter()
         w.map(self.count + (0 if further is None else len(further)))

@@ -101,6 +101,9 @@ cdef class Writer(Notes):
             clear_error()
             encoded = str.encode(value, "utf-8", "surrogatepass")
             data, size = encoded, len(encoded)
+        return self.utf8(data, size)
+
+    cdef inline int utf8(self, const char* data, Py_ssize_t size) except -1:
         if size < 32:
             self.head(FIXSTR | size, 0, 0)
         else:

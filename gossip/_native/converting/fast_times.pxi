@@ -1,0 +1,160 @@
+# Fast paths for dates and times. The stable ABI lacks datetime's C API.
+
+cdef object UTC, datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
+
+cdef enum:
+    DATETIME_CHARS_MAX = 32     # 2030-01-02 03:04:05.000006+07:00
+    FOLD_BIT = 0x80             # in `month`
+    UNUSUAL_OFFSET = 1 << 16
+
+
+# The fields of a datetime as its pickle has them. One call gets them all.
+cdef packed struct state_t:
+    uint8_t[2] year
+    uint8_t month, day, hour, minute, second
+    uint8_t[3] microsecond
+
+
+cdef bint get_state(value, state_t* state) except -1:
+    """Returns False unless the value is exactly a datetime."""
+    if type(value) is not datetime:
+        return False
+    cdef bytes pickled = value.__reduce_ex__(4)[1][0]
+    if len(pickled) != sizeof(state_t):
+        return False
+    memcpy(state, <const char*>pickled, sizeof(state_t))
+    return True
+
+
+cdef inline char* put_digits(char* at, int count, unsigned long number) noexcept:
+    """Like each `put_` function, returns the end of what it has written."""
+    cdef int i
+    for i in range(count - 1, -1, -1):
+        at[i], number = c"0" + number % 10, number // 10
+    return at + count
+
+
+cdef inline char* put_part(char* at, char separator, int count, unsigned long number) noexcept:
+    at[0] = separator
+    return put_digits(at + 1, count, number)
+
+
+cdef char* put_date(char* at, long year, long month, long day) noexcept:
+    return put_part(put_part(put_digits(at, 4, year), c"-", 2, month), c"-", 2, day)
+
+
+cdef char* put_datetime(char* at, const state_t* state, char separator) noexcept:
+    cdef uint64_t microsecond = read_number(state.microsecond, 3)
+    at = put_date(at, read_number(state.year, 2), state.month & ~FOLD_BIT, state.day)
+    at = put_part(at, separator, 2, state.hour)
+    at = put_part(put_part(at, c":", 2, state.minute), c":", 2, state.second)
+    return put_part(at, c".", 6, microsecond) if microsecond else at
+
+
+cdef char* put_offset(char* at, int minutes) noexcept:
+    at = put_part(at, c"-" if minutes < 0 else c"+", 2, abs(minutes) // 60)
+    return put_part(at, c":", 2, abs(minutes) % 60)
+
+
+cdef int offset_minutes(value, zone) except? -1:
+    """The offset of a datetime from UTC, or UNUSUAL_OFFSET unless that is whole minutes."""
+    if zone is UTC:
+        return 0
+    try:
+        offset = zone.utcoffset(value)      # `value.utcoffset()` is slower
+    except Exception:
+        return UNUSUAL_OFFSET
+    if type(offset) is not timedelta or offset.microseconds:
+        return UNUSUAL_OFFSET
+    cdef int64_t days = PyLong_AsLong(offset.days)
+    cdef int64_t seconds = 86400 * days + PyLong_AsLong(offset.seconds)
+    return seconds // 60 if seconds % 60 == 0 and -86400 < seconds < 86400 else UNUSUAL_OFFSET
+
+
+@cython.final
+cdef class FastDate(FastPath):
+    cdef int write(self, Writer w, value) except -1:
+        cdef char[DATETIME_CHARS_MAX] text
+        if type(value) is not self.general.kind:
+            return self.general.write(w, value)
+        cdef char* end = put_date(
+            text, PyLong_AsLong(value.year), PyLong_AsLong(value.month), PyLong_AsLong(value.day)
+        )
+        return w.utf8(text, end - &text[0])
+
+
+@cython.final
+cdef class FastDatetime(FastPath):
+    cdef int write(self, Writer w, value) except -1:
+        cdef char[DATETIME_CHARS_MAX] text
+        cdef state_t state
+        if not get_state(value, &state):
+            return self.general.write(w, value)
+        zone = value.tzinfo
+        cdef int minutes = 0 if zone is None else offset_minutes(value, zone)
+        if minutes == UNUSUAL_OFFSET:
+            return self.general.write(w, value)
+        cdef char* end = put_datetime(text, &state, c" ")
+        if zone is not None:
+            end = put_offset(end, minutes)
+        return w.utf8(text, end - &text[0])
+
+
+@cython.final
+cdef class FastAwareDatetime(FastPath):
+    """pydantic's `AwareDatetime`, in its JSON form. `validate` is pydantic's native parser."""
+
+    cdef object validate, parsed_zone
+
+    def __init__(self, general, validate):
+        FastPath.__init__(self, general)
+        self.validate, self.parsed_zone = validate, type(validate("1970-01-01T00:00:00Z").tzinfo)
+
+    cdef bint equals_its_copy(self, state_t state, zone, int minutes) except -1:
+        """A time that its zone repeats or skips equals no time of another zone (PEP 495)."""
+        if type(zone) is timezone or type(zone) is self.parsed_zone:
+            return True
+        state.month ^= FOLD_BIT
+        other_fold = datetime(PyBytes_FromStringAndSize(<const char*>&state, sizeof(state)), zone)
+        return offset_minutes(other_fold, zone) == minutes
+
+    cdef int write(self, Writer w, value) except -1:
+        cdef char[DATETIME_CHARS_MAX] text
+        cdef state_t state
+        zone = value.tzinfo if get_state(value, &state) else None
+        cdef int minutes = UNUSUAL_OFFSET if zone is None else offset_minutes(value, zone)
+        if minutes == UNUSUAL_OFFSET or not self.equals_its_copy(state, zone, minutes):
+            return self.general.write(w, value)
+        cdef char* end = put_datetime(text, &state, c"T")
+        end = put_offset(end, minutes) if minutes else put_part(end, c"Z", 0, 0)
+        return w.utf8(text, end - &text[0])
+
+    cdef object read(self, Reader r):
+        return self.validate(PLAIN.read(r))
+
+
+@cython.final
+cdef class FastTimedelta(FastPath):
+    cdef int write(self, Writer w, value) except -1:
+        if type(value) is not self.general.kind:
+            return self.general.write(w, value)
+        w.enter()
+        w.array(3)
+        w.integer(value.days)
+        w.integer(value.seconds)
+        w.integer(value.microseconds)
+        w.depth -= 1
+        return 0
+
+    cdef object read(self, Reader r):
+        if r.peek() != FIXARRAY | 3:
+            return self.general.read(r)
+        r.count()
+        r.enter()
+        parts = read_value(r, INTEGER), read_value(r, INTEGER), read_value(r, INTEGER)
+        r.depth -= 1
+        return PyObject_CallObject(self.general.kind, parts)
+
+
+cdef Scalar INTEGER = Scalar(int)

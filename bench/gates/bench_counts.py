@@ -26,6 +26,12 @@ def count_instructions() -> dict[str, float]:
     }
 
 
+def count_native_instructions() -> dict[str, float]:
+    """Only those of our extensions: the others depend on the builds of Python and OpenSSL."""
+    found = instructions.count("bench.peers.counted_native", within="/gossip/_native/")
+    return {f"{name}_instructions": count for name, count in found.items()}
+
+
 def count_bytecodes() -> dict[str, float]:
     output = subprocess.check_output([sys.executable, "-P", "-m", "bench.peers.counted_calls"])
     return {f"{name}_bytecodes": count for name, count in json.loads(output).items()}
@@ -34,8 +40,8 @@ def count_bytecodes() -> dict[str, float]:
 def count_all() -> dict[str, float]:
     found = {"ping_system_calls": system_calls.of_a_ping()}  # forks, so before any thread starts
     with ThreadPoolExecutor() as pool:
-        slow = pool.submit(count_instructions)
-        return found | count_bytecodes() | slow.result()
+        core, native = pool.submit(count_instructions), pool.submit(count_native_instructions)
+        return found | count_bytecodes() | core.result() | native.result()
 
 
 def test_the_hot_paths(benchmark: Any, figures: Figures, pytestconfig: pytest.Config) -> None:

@@ -1,15 +1,13 @@
-"""Prints the bytecodes of a remote call, on both sides, and those of a routed request, as JSON."""
+"""Prints the bytecodes of calls, of a topic's message and of a routed request, as JSON."""
 
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import json
 import logging
 import sys
-from collections.abc import Awaitable, Callable
-from functools import partial
-from typing import Any
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from unittest import mock
 
 import httpcore
@@ -17,51 +15,27 @@ import httpx
 
 import gossip
 import gossip.blocking
+from bench.peers.counted_work import PATIENCE, SETTINGS, WORK, Call
 from bench.support import bytecodes
 from gossip.catalog import Services
 from gossip.contrib.httpx import AsyncTransport
 
-CALLS, INSTANCES, HOUR = 100, 5, 3600
-PATIENCE = 60  # seconds, for a busy machine
-SETTINGS: dict[str, Any] = {
-    "bind": "127.0.0.1:0",
-    "key": hashlib.sha256(b"bench").digest(),
-    "probe_interval": HOUR,
-    "gossip_interval": HOUR,
-    "push_pull_interval": HOUR,
-    "silence_timeout": 0,
-}
-
-
-async def echo(key: str, value: int) -> int:
-    return value
+CALLS, INSTANCES = 100, 5
 
 
 def blocking_echo(key: str, value: int) -> int:
     return value
 
 
-async def count(call: Callable[[], Awaitable[object]]) -> int:
-    await call()  # connects
+async def count(work: AbstractAsyncContextManager[Call]) -> int:
     counter = bytecodes.Counter()
-    with counter:
-        for _ in range(CALLS):
-            await call()
-            counter.end_call()
+    async with work as call:
+        await call()  # connects
+        with counter:
+            for _ in range(CALLS):
+                await call()
+                counter.end_call()
     return counter.of_one_call()
-
-
-async def async_call() -> int:
-    server, client = gossip.App("site"), gossip.App("site")
-    server.function(timeout=PATIENCE)(echo)
-    remote = client.function(timeout=PATIENCE)(echo)
-    async with (
-        gossip.Node("server", **SETTINGS) as first,
-        gossip.Node("client", seeds=[str(first.address)], **SETTINGS) as second,
-        server.run(first),
-        client.run(second, serve=False),
-    ):
-        return await count(partial(remote.at_owner, "home", 7))
 
 
 def blocking_call() -> int:
@@ -83,7 +57,8 @@ def blocking_call() -> int:
     return counter.of_one_call()
 
 
-async def routed_request() -> int:
+@asynccontextmanager
+async def routed_request() -> AsyncIterator[Call]:
     """Without httpx's client and httpcore's connection, whose 24,000 bytecodes would hide ours."""
 
     async def respond(pool: object, request: httpcore.Request) -> httpcore.Response:
@@ -101,16 +76,16 @@ async def routed_request() -> int:
             with mock.patch.object(httpcore.AsyncConnectionPool, "handle_async_request", respond):
                 # Open responses are load. Without load, the choice would compare no instances.
                 _open = [await transport.handle_async_request(request) for _ in range(CALLS)]
-                return await count(get)
+                yield get
 
 
 def main() -> None:
     logging.getLogger("gossip").setLevel(logging.ERROR)  # counting makes the loops late
     sys.setswitchinterval(1)  # or a busy machine would change the order of the threads
     counts = {
-        "async_call": asyncio.run(async_call()),
+        **{name: asyncio.run(count(work())) for name, work in WORK.items()},
         "blocking_call": blocking_call(),
-        "routed_request": asyncio.run(routed_request()),
+        "routed_request": asyncio.run(count(routed_request())),
     }
     print(json.dumps(counts))
 

@@ -29,6 +29,22 @@ def count_alives(node: Swim) -> None:
         instructions.report(name, ALIVES)
 
 
+def count_round() -> None:
+    """A gossip tick and a probe tick, as bench_round.py times them."""
+    wanted = ["gossip", "probe_interval"]
+
+    def tick(node: Swim, now: int) -> int:
+        if node.next_deadline()[1] != wanted[0]:
+            return _loop.timed_tick(node, now)
+        wanted.reverse()
+        return instructions.counted(_loop.timed_tick, node, now)
+
+    node = cores.core(1000)
+    cores.ticks(node, 1000, 1)  # the first probe may come before any gossip
+    cores.ticks(node, 1000, PROBES, first=1000, tick=tick)
+    instructions.report("round", PROBES)
+
+
 def count_fill() -> None:
     instructions.counted(cores.filling(MEMBERS))
     instructions.report("fill", cores.FILLED_PACKETS)
@@ -91,6 +107,7 @@ def main() -> None:
     count_user_events()
     count_queries()
     count_records()
+    count_round()
 
 
 if __name__ == "__main__":

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import ctypes
-import re
 import subprocess
 import sys
 from collections.abc import Callable
 from functools import cache
+from itertools import pairwise
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -34,21 +34,31 @@ def report(name: str, units: int) -> None:
     print(name, units, flush=True)
 
 
-def count(module: str) -> dict[str, float]:
+def total(dump: str, within: str) -> int:
+    """The instructions in those binaries of a dump of callgrind whose paths contain `within`."""
+    found, binary = 0, ""
+    for previous, line in pairwise(dump.splitlines()):
+        if line.startswith("ob="):
+            binary = line
+        elif line[:1].isdigit() and within in binary and not previous.startswith("calls="):
+            found += sum(map(int, line.split()[1:]))  # after `calls=`, it would be the callee's
+    return found
+
+
+def count(module: str, within: str = "") -> dict[str, float]:
     """Runs a module under callgrind, and returns the figures that it reports."""
     with TemporaryDirectory() as folder:
         library = f"{folder}/callgrind.so"
         source = lab.PEERS / "c/callgrind.c"
         subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
         options = "--instr-atstart=no", "--toggle-collect=__pyx_pw_*_loop_*counted"
+        options += "--compress-strings=no", "--compress-pos=no"
         valgrind = "valgrind", "-q", "--tool=callgrind", f"--callgrind-out-file={folder}/out"
         command = [*valgrind, *options, sys.executable, "-P", "-m", module, library]
         lines = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
         figures = {}
         for number, line in enumerate(lines.splitlines(), 1):
             name, units = line.split()
-            total = re.search(r"^totals: (\d+)", Path(folder, f"out.{number}").read_text(), re.M)
-            assert total is not None
-            assert int(total[1]) > 0, f"callgrind counted nothing for {name}"
-            figures[name] = int(total[1]) / int(units)
+            figures[name] = total(Path(folder, f"out.{number}").read_text(), within) / int(units)
+            assert figures[name] > 0, f"callgrind counted nothing for {name}"
         return figures

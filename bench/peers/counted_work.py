@@ -1,0 +1,134 @@
+"""The work above the core that is counted, both in bytecodes and in native instructions.
+
+Each function starts both sides in this process, and yields a function that does the work once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from enum import Enum
+from functools import partial
+from tempfile import TemporaryDirectory
+from typing import Any, Literal
+from uuid import UUID
+
+import gossip
+from gossip._app.values.codec import Codec
+
+HOUR = 3600
+PATIENCE = 60  # seconds, for a busy machine
+SETTINGS: dict[str, Any] = {
+    "bind": "127.0.0.1:0",
+    "key": hashlib.sha256(b"bench").digest(),
+    "probe_interval": HOUR,
+    "gossip_interval": HOUR,
+    "push_pull_interval": HOUR,
+    "silence_timeout": 0,
+}
+
+Call = Callable[[], Awaitable[object]]
+
+
+class Status(Enum):
+    PAID = "paid"
+
+
+@dataclass
+class Order:
+    id: UUID
+    placed: datetime
+    status: Status
+    currency: Literal["EUR", "USD"]
+    items: int
+    price: float
+    tags: list[str]
+    note: str | None = None
+
+
+@asynccontextmanager
+async def calling(declare: Callable[[gossip.App], Call], **of_server: Any) -> AsyncIterator[Call]:
+    server, client = gossip.App("site"), gossip.App("site")
+    _, call = declare(server), declare(client)
+    async with (
+        gossip.Node("server", **SETTINGS, **of_server) as first,
+        gossip.Node("client", seeds=[str(first.address)], **SETTINGS) as second,
+        server.run(first),
+        client.run(second, serve=False),
+    ):
+        yield call
+
+
+def declare_echo(app: gossip.App) -> Call:
+    @app.function(timeout=PATIENCE)
+    async def echo(key: str, value: int) -> int:
+        return value
+
+    return partial(echo.at_owner, "home", 7)
+
+
+def declare_counter(app: gossip.App) -> Call:
+    views: dict[str, int] = {}
+
+    @app.function(handover=views, handover_type=dict[str, int], timeout=PATIENCE)
+    async def count(page: str) -> int:
+        views[page] = views.get(page, 0) + 1
+        return views[page]
+
+    return partial(count.at_owner, "home")
+
+
+@asynccontextmanager
+async def stored_call() -> AsyncIterator[Call]:
+    with TemporaryDirectory() as folder:
+        async with calling(declare_counter, store=folder) as call:
+            yield call
+
+
+@asynccontextmanager
+async def topic_message() -> AsyncIterator[Call]:
+    async with (
+        gossip.Node("listener", topics=True, **SETTINGS) as first,
+        first.topic("news") as listener,
+        gossip.Node("publisher", seeds=[str(first.address)], topics=True, **SETTINGS) as second,
+    ):
+        topic, messages = second.topic("news"), aiter(listener)
+        async with asyncio.timeout(PATIENCE):  # under valgrind, the first connection can be late
+            first_message = asyncio.ensure_future(anext(messages))
+            while not first_message.done():
+                topic.publish(b"hello")
+                await asyncio.wait([first_message], timeout=1)
+            topic.publish(b"last")
+            while (await anext(messages)).data != b"last":
+                pass
+
+        async def deliver() -> None:
+            topic.publish(bytes(100))
+            await anext(messages)
+
+        yield deliver
+
+
+@asynccontextmanager
+async def typed_values() -> AsyncIterator[Call]:
+    """Without a call, whose own work would hide a change."""
+    codec, placed = Codec(list[Order], "orders"), datetime(2026, 1, 1, tzinfo=UTC)
+    orders = [Order(UUID(int=n), placed, Status.PAID, "EUR", n, 9.5, ["new"]) for n in range(10)]
+    assert codec.decode(codec.encode(orders)) == orders
+
+    async def convert() -> None:
+        codec.decode(codec.encode(orders))
+
+    yield convert
+
+
+WORK = {
+    "async_call": partial(calling, declare_echo),
+    "stored_call": stored_call,
+    "topic_message": topic_message,
+    "typed_values": typed_values,
+}

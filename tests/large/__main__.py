@@ -3,7 +3,7 @@ deploy replaces a quarter of its workers, and then some workers are killed.
 
 The run fails if a start or a stop fails, a live worker is marked as failed, a count is wrong, or a
 call fails. Only the pages of killed workers may fail a call, and without a store lose their count.
-It needs an idle machine.
+One call in 1,000 may time out. The run needs an idle machine.
 """
 
 import argparse
@@ -73,6 +73,7 @@ class Run:
         print_times("starts", pool.records["started"])
         print_times("starts, processor time", pool.records["started"], "processor")
         print_times("calls", pool.records["returned"])
+        print_times("failed calls", pool.records["call failed"])
         for fault in faults[:10]:
             print(f"  {fault}")
         self.faults += len(faults)

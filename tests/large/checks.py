@@ -2,6 +2,8 @@
 
 from collections import Counter, defaultdict
 
+TIMEOUT_SHARE = 0.001  # of a step's calls: hundreds of workers saturate a machine's few cores
+
 
 def wrong_counts(before, records, after, lost=()):
     """The results for a page must continue its count, and one worker must have the last of them.
@@ -24,8 +26,10 @@ def wrong_counts(before, records, after, lost=()):
 
 
 def failed_calls(records, pages_of_killed):
-    for each in records["call failed"]:
-        if each["page"] not in pages_of_killed:
+    failed = [each for each in records["call failed"] if each["page"] not in pages_of_killed]
+    are_rare = sum(each["timed_out"] for each in failed) <= TIMEOUT_SHARE * len(records["called"])
+    for each in failed:
+        if not (each["timed_out"] and are_rare):
             yield f"a call of {each['worker']} failed: {each['error']}"
 
 

@@ -24,8 +24,19 @@ def test_results_must_continue_the_earlier_count(calls, results, counts, is_wron
     assert any(checks.wrong_counts({"a": {"p": 5}}, records, after)) == is_wrong
 
 
+def calls(count, failed, timed_out):
+    failure = {"worker": "a", "page": "p", "error": "", "timed_out": timed_out}
+    return {"called": [{}] * count, "call failed": [failure] * failed}
+
+
+def test_one_call_in_a_thousand_may_time_out_but_not_fail_otherwise():
+    assert not any(checks.failed_calls(calls(2000, failed=2, timed_out=True), ()))
+    assert any(checks.failed_calls(calls(2000, failed=3, timed_out=True), ()))
+    assert any(checks.failed_calls(calls(2000, failed=1, timed_out=False), ()))
+
+
 def test_only_calls_for_the_pages_of_killed_workers_may_fail():
-    records = {"call failed": [{"worker": "a", "page": "p", "error": ""}]}
+    records = calls(1, failed=1, timed_out=False)
     assert any(checks.failed_calls(records, {"q"}))
     assert not any(checks.failed_calls(records, {"p"}))
 

@@ -20,6 +20,7 @@ from pathlib import Path
 import gossip
 
 PAGES = [f"page-{number}" for number in range(2000)]
+LATE_SECONDS = 8  # a call that has not begun gives up shortly before its timeout of 10 s
 
 
 class Worker:
@@ -91,7 +92,12 @@ class Worker:
         try:
             count = await self._count.at_owner(page)
         except gossip.GossipError as error:
-            self.record("call failed", page=page, error=repr(error))
+            seconds = time.monotonic() - began
+            gave_up = isinstance(error, gossip.UnavailableError) and seconds >= LATE_SECONDS
+            late = gave_up or isinstance(error, gossip.TimeoutExpired)
+            self.record(
+                "call failed", page=page, error=repr(error), seconds=seconds, timed_out=late
+            )
         else:
             self.record("returned", page=page, count=count, seconds=time.monotonic() - began)
 

@@ -6,7 +6,10 @@ from tests.app.large_apps import treat_as_large
 
 
 @pytest.fixture(autouse=True)
-def _large_apps_on_request(monkeypatch):
-    """With GOSSIP_TEST_LARGE=1, the few workers of each story behave as those of a large app."""
-    if os.environ.get("GOSSIP_TEST_LARGE"):
+def _large_apps(request, monkeypatch):
+    """A few workers behave as those of a large app: with each even seed of a `story_test`, and with
+    GOSSIP_TEST_LARGE=1 in all tests."""
+    is_story = getattr(request.function, "is_story", False)
+    is_even = is_story and request.getfixturevalue("gossip_seed") % 2 == 0
+    if is_even or os.environ.get("GOSSIP_TEST_LARGE"):
         treat_as_large(monkeypatch.setattr)

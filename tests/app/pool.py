@@ -76,15 +76,17 @@ def on(worker, call):
     return asyncio.create_task(call, context=worker.host.process.context.copy())
 
 
-def story_test(seeds=1):
+def story_test(seeds=1, *, exactly=None, **options):
     """Like `gossip.sim.test`, with GOSSIP_TEST_SEEDS seeds if that is more, from GOSSIP_FIRST_SEED.
+    With an even seed, the workers behave as those of a large app.
 
     A failure prints the command that repeats its seed, without these variables.
     """
-    count = max(seeds, SEEDS)
+    count = exactly or max(seeds, SEEDS)
 
     def decorate(story):
-        test = gossip.sim.test(story, seeds=count)
+        test = gossip.sim.test(story, seeds=count, **options)
+        test.is_story = True
         if FIRST_SEED == 1:
             return test
         test.gossip_seeds = 0  # or else the plug-in would add its seeds, which begin with 1

@@ -12,10 +12,9 @@ from collections import Counter, defaultdict
 import pytest
 
 import gossip
-import gossip.sim
 from gossip._app.cache import feature, store
 from tests.app import disruptions
-from tests.app.pool import SEEDS, Pool, assert_caught, on
+from tests.app.pool import Pool, assert_caught, on, story_test
 
 TTL = 6
 
@@ -151,18 +150,18 @@ async def a_partition_heals_at_the_owner_last(world):
 @pytest.mark.parametrize(
     "story", [a_drop_reaches_the_owner_last, a_partition_heals_at_the_owner_last]
 )
-@gossip.sim.test(seeds=1)
+@story_test()
 async def test_a_copy_from_an_owner_that_still_has_the_old_value_is_dropped_too(world, story):
     await story(world)
 
 
-@gossip.sim.test(seeds=SEEDS)
+@story_test()
 async def test_through_deploys_and_broken_connections_no_value_outlives_its_drop(world):
     await deploys(world)
 
 
 @pytest.mark.slow
-@gossip.sim.test(seeds=SEEDS)
+@story_test()
 async def test_through_faults_only_a_failed_member_serves_old_values_and_only_for_ttl(world):
     await faults(world)
 

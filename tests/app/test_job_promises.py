@@ -11,13 +11,13 @@ from functools import partial
 
 import pytest
 
+import gossip
 import gossip.consensus
-import gossip.sim
 from gossip._app.jobs import grouped, owned, slots, stored
 from gossip._app.ownership.feature import Ownership
 from gossip._store.model import model_at
 from tests.app.jobs import STORE
-from tests.app.pool import SEEDS, Pool, assert_caught
+from tests.app.pool import Pool, assert_caught, story_test
 
 PERIOD = 2
 JOBS = "report", "sweep", "mail"
@@ -252,12 +252,12 @@ STORIES = (
 
 @pytest.mark.slow
 @pytest.mark.parametrize("story", STORIES)
-@gossip.sim.test(seeds=SEEDS)
+@story_test()
 async def test_each_slot_runs_as_often_as_promised(world, story):
     await story(world)
 
 
-@gossip.sim.test(seeds=2)
+@story_test(seeds=2)
 async def test_a_long_run_does_not_overlap_after_a_join_a_crash_and_another_join(world):
     """The crash settles the first newcomer by a sync. Its vouch must not cover the running jobs."""
     running, overlaps = set(), []

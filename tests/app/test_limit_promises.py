@@ -10,23 +10,21 @@ from functools import partial
 
 import pytest
 
-import gossip
-import gossip.sim
 from gossip._app.ownership.members import Members
 from gossip._app.ownership.view import seed_of
 from gossip._app.rate_limit import feature as rate_limits
 from gossip._app.rate_limit.takes import Takes
 from tests.app.limit_history import History, faults, settled
-from tests.app.pool import SEEDS, Pool, assert_caught, on
+from tests.app.pool import SEEDS, Pool, assert_caught, on, story_test
 
 
 @pytest.mark.slow
-@gossip.sim.test(seeds=8 * SEEDS - 6)
+@story_test(seeds=8 * SEEDS - 6)
 async def test_through_deploys_and_one_fault_at_a_time_it_never_admits_more(world):
     await faults(world)
 
 
-@gossip.sim.test(seeds=SEEDS)
+@story_test()
 async def test_without_faults_it_admits_fifteen_sixteenths_and_answers_every_take(world):
     history = History(random.choice([5, 40, 400]), random.choice([1, 60]), 1, pause=0)
     workers = await Pool(world, history.declare).add(random.randint(1, 4))
@@ -43,7 +41,7 @@ async def test_without_faults_it_admits_fifteen_sixteenths_and_answers_every_tak
     assert history.most_unused() <= history.limit // 16
 
 
-@gossip.sim.test(seeds=(SEEDS + 3) // 4)
+@story_test(exactly=(SEEDS + 3) // 4)
 async def test_each_side_of_a_partition_spends_what_it_believes_is_left(world):
     history = History(10, 3600, 1, pause=0)
     pool = Pool(world, history.declare)
@@ -112,9 +110,9 @@ async def the_rows_for_a_newcomer_come_late(world):
 
 
 @pytest.mark.parametrize("story", [a_replaced_owner_returns, the_rows_for_a_newcomer_come_late])
-def test_a_new_owner_and_an_old_one_never_both_grant(story):
-    for seed in range((SEEDS + 3) // 4):
-        gossip.sim.World(seed).play(story)
+@story_test(exactly=(SEEDS + 3) // 4)
+async def test_a_new_owner_and_an_old_one_never_both_grant(world, story):
+    await story(world)
 
 
 async def skip(*_):

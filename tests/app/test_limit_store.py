@@ -14,7 +14,7 @@ from gossip._app.rate_limit.persistence import Persistence
 from gossip._store.model import model_at
 from gossip._store.rows import Row
 from tests.app.limit_history import FAULTS, SHAPES, History, cause, settled
-from tests.app.pool import SEEDS, Pool, assert_caught, on
+from tests.app.pool import SEEDS, Pool, assert_caught, on, story_test
 
 pytestmark = pytest.mark.slow
 
@@ -384,7 +384,7 @@ async def faults(world, kinds=(*FAULTS, *["stop all", "kill all", "kill two", "s
     history.check_never_more()
 
 
-@gossip.sim.test(seeds=2 * SEEDS)
+@story_test(seeds=2 * SEEDS)
 async def test_through_restarts_crashes_and_a_failing_store_it_never_admits_more(world):
     await faults(world)
 

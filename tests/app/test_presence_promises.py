@@ -10,10 +10,9 @@ from contextlib import ExitStack
 
 import pytest
 
-import gossip.sim
 from gossip._app.presence import feature, table
 from tests.app import disruptions
-from tests.app.pool import SEEDS, Pool, assert_caught, on
+from tests.app.pool import Pool, assert_caught, on, story_test
 
 
 def normal(who):
@@ -94,12 +93,12 @@ async def story(world):
     await pool.stop(*pool.workers.values())
 
 
-@gossip.sim.test(seeds=SEEDS)
+@story_test()
 async def test_after_each_deploy_or_fault_all_list_exactly_the_open_blocks(world):
     await story(world)
 
 
-@gossip.sim.test(seeds=1)
+@story_test()
 async def test_each_side_of_a_partition_lists_its_own_entries(world):
     model = Model()
     pool = Pool(world, model.declare)

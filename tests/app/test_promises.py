@@ -11,13 +11,12 @@ from collections import Counter, defaultdict
 import pytest
 
 import gossip
-import gossip.sim
 from gossip._app.entries import handover, memory
 from gossip._app.functions import executor
 from gossip._app.functions import feature as calls
 from gossip._app.ownership import feature as ownership
 from gossip._app.ownership import members, view, waits
-from tests.app.pool import SEEDS, Pool, assert_caught, on
+from tests.app.pool import Pool, assert_caught, on, story_test
 
 KEYS = [f"room{number}" for number in range(8)]
 
@@ -177,25 +176,25 @@ async def faults(world):
 
 
 @pytest.mark.slow
-@gossip.sim.test(seeds=SEEDS)
+@story_test()
 async def test_through_joins_and_leaves_a_key_has_one_owner_and_no_call_fails(world):
     await deploys(world)
 
 
 @pytest.mark.slow
-@gossip.sim.test(seeds=SEEDS)
+@story_test()
 async def test_a_version_with_another_function_for_the_same_dict_replaces_the_old_one(world):
     await new_version(world)
 
 
 @pytest.mark.slow
-@gossip.sim.test(seeds=SEEDS)
+@story_test()
 async def test_a_short_pause_or_a_broken_connection_makes_no_second_owner(world):
     await pauses_and_broken_connections(world)
 
 
 @pytest.mark.slow
-@gossip.sim.test(seeds=SEEDS)
+@story_test()
 async def test_through_faults_no_call_runs_twice_and_each_key_ends_with_one_owner(world):
     await faults(world)
 

@@ -10,13 +10,12 @@ from functools import partial
 import pytest
 
 import gossip
-import gossip.sim
 from gossip._app.entries.stored import cache, release, scans, storeless
 from gossip._store.model import model_at
 from gossip._store.rows import StoreError
 from gossip._store.store import Store
 from tests.app import disruptions
-from tests.app.pool import SEEDS, Pool, assert_caught, on
+from tests.app.pool import Pool, assert_caught, on, story_test
 from tests.support.entry_history import Call, apply, check, random_kind
 
 URL = "postgresql://db/site"
@@ -200,7 +199,7 @@ async def upgrades(world):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("story", [deploys, faults, upgrades])
-@gossip.sim.test(seeds=SEEDS, within=3600)
+@story_test(within=3600)
 async def test_no_acknowledged_call_is_lost_and_no_answer_is_stale(world, story):
     await story(world)
 

@@ -1,8 +1,8 @@
 """Faults in real processes and networks: `gossip doctor`, `gossip why` and the page name the cause
 and the next step.
 
-The page is looked at only with GOSSIP_REQUIRE_BROWSER=1, as in `ci/run full`: each look starts a
-browser.
+The page is looked at only with GOSSIP_REQUIRE_BROWSER=1, as in `ci/run release`: each look starts
+a browser.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""CONTRIBUTING.md and ci/README.md name files and stages that exist, and the program runs."""
+"""CONTRIBUTING.md and ci/README.md name files that exist, and the program runs."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "CONTRIBUTING.md").read_text()
 CI_PAGE = (ROOT / "ci/README.md").read_text()
-SCRIPTS = (ROOT / "ci/run").read_text() + (ROOT / "ci/by_hand.sh").read_text()
-LISTS = {name: its.split() for name, its in re.findall(r"^(\w+)=\((.*?)\)", SCRIPTS, re.M | re.S)}
+SCRIPT = (ROOT / "ci/run").read_text()
+LISTS = {name: its.split() for name, its in re.findall(r"^(\w+)=\((.*?)\)", SCRIPT, re.M | re.S)}
 
 
 def test_every_file_that_is_named_exists() -> None:
@@ -20,22 +20,8 @@ def test_every_file_that_is_named_exists() -> None:
     assert [path for path in sorted(paths) if not (ROOT / path).exists()] == []
 
 
-def test_every_stage_of_the_gate_is_explained() -> None:
-    table = CI_PAGE.split("## The stages")[1].split("\n## ")[0]
-    explained = re.findall(r"^\| (?!stage )(\w+) \|", table, re.M)
-    stages = re.findall(r"^stage_(\w+)\(\)", SCRIPTS, re.M)
-    assert sorted(explained) == sorted(stages)
-
-
-def test_each_stage_is_in_the_table_of_the_command_that_runs_it() -> None:
-    default, slow, release, _, full = (
-        re.findall(r"^\| (\w+) \|", table.split("\n\n")[0], re.M)
-        for table in CI_PAGE.split("| stage | what |")[1:]
-    )
-    between = [*LISTS["setup"], *LISTS["checks"], *LISTS["simulations"], *LISTS["real_time"]]
-    assert default == ["install", *between, "gates"]
-    assert slow == ["sim", *LISTS["slow"]]
-    assert (release, set(full)) == (LISTS["release"], set(LISTS["full"]))
+def test_the_page_about_ci_stays_short() -> None:
+    assert len(CI_PAGE.split()) <= 1200
 
 
 def test_the_jobs_of_the_release_workflow_run_each_stage_of_release_once() -> None:

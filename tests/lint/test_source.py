@@ -158,7 +158,9 @@ def test_no_test_module_is_imported() -> None:
 
 def run_by_ci() -> set[str]:
     """Modules the gate runs as programs, by itself or in the script that builds the benchmarks."""
-    scripts = FILES["ci/run"] + FILES["ci/by_hand.sh"] + FILES["bench/peers/build.sh"]
+    scripts = "".join(
+        map(FILES.get, ["ci/run", "ci/long.sh", "ci/by_hand.sh", "bench/peers/build.sh"])
+    )
     paths = re.findall(r"([\w/]+\.py)\b", scripts)
     modules = re.findall(r"(?:-m|program \S+) ([\w.]+)", scripts)
     return {rules.module_of(path) for path in paths} | set(modules)

@@ -12,6 +12,9 @@ not used.
 
 Values that are too large for release 0.1 are in a separate table, `large`, so that a node still
 starts after a downgrade.
+
+Until the node has synced with another machine, SQLite's `user_version` repeats the time of the last
+write. So a file that a release before 0.9 wrote last counts as synced.
 """
 
 from __future__ import annotations
@@ -75,12 +78,19 @@ class FileContents:
         doubt: whether this node may have missed changes, because it was recently down for longer
             than STATE_FILE_SECONDS.
         since: the file has all tombstones from this Unix time on.
+        synced: whether its writer had synced with another machine.
     """
 
     rows: Sequence[Row] = ()
     hours: int = 0
     doubt: bool = False
     since: int = 0
+    synced: bool = False
+
+
+def _not_synced_mark(written_at: int) -> int:
+    """A positive number of 31 bits."""
+    return written_at % (1 << 30) + 1
 
 
 def _error_code(error: Exception) -> int:
@@ -121,7 +131,8 @@ class Database:
         counted = ran or [(max(1, FIRST_HOUR - (now - at) // 3600), at)]
         hours, doubt = resume_point(counted, at, now)
         rows = file.execute("SELECT * FROM records UNION ALL SELECT * FROM large").fetchall()
-        return FileContents(rows, hours, doubt, tombstone_cutoff(ran, hours, at))
+        synced = file.execute("PRAGMA user_version").fetchone()[0] != _not_synced_mark(written[0])
+        return FileContents(rows, hours, doubt, tombstone_cutoff(ran, hours, at), synced)
 
     def rename_if_corrupt(self, error: Exception) -> bool:
         """Renames the file if `error` says that it is corrupt, and returns whether it did. A file
@@ -145,7 +156,7 @@ class Database:
                 with suppress(FileNotFoundError):
                     Path(f"{self.path}{suffix}").replace(f"{self.path}.{label}{suffix}")
 
-    def write(self, rows: Iterable[RecordRow], now: int, hours: int) -> int:
+    def write(self, rows: Iterable[RecordRow], now: int, hours: int, synced: bool = True) -> int:
         """Writes a batch of changed records; a record without a timestamp is removed. Returns the
         Unix time from which tombstones are retained.
 
@@ -175,6 +186,7 @@ class Database:
                 file.execute("DELETE FROM hours WHERE at < ?", (self.since,))
                 file.execute(_FORGET, ((self.since * 1000).to_bytes(6, "big"),))
             file.execute("INSERT OR REPLACE INTO written VALUES (0, ?)", (now,))
+            file.execute(f"PRAGMA user_version = {0 if synced else _not_synced_mark(now)}")
         self.hour = hour
         return self.since
 
@@ -211,10 +223,15 @@ class Database:
 class StateFile:
     """Loads and saves a running node's state file. Failed writes are logged and retried.
 
-    failing: whether the last write failed.
+    failing: whether the last write failed. synced: whether the file records a sync with another
+    machine.
     """
 
-    def __init__(self, path: Path, records: Records, host: DriverInterface) -> None:
+    def __init__(
+        self, path: Path, records: Records, host: DriverInterface, has_synced: Callable[[], bool]
+    ) -> None:
+        self._has_synced = has_synced
+        self.synced = False
         self._database = Database(path)
         self._records = records
         self._driver = host
@@ -236,6 +253,7 @@ class StateFile:
             if not await self._recover(error):
                 raise ConfigError({"state_path": f"{path}: {error}"}) from error
             return
+        self.synced = found.synced
         bad = 0
         if found.hours:
             self._records.resume(found.hours, found.doubt, found.since, clock.monotonic_ns())
@@ -288,6 +306,7 @@ class StateFile:
     async def _write(self) -> None:
         """Writes all changes since the last write. A failed write does not advance the cursor, so
         the next write includes its changes."""
+        synced = self._has_synced()  # first, so that the batch has the records of that sync
         cursor, more = self._cursor, True
         rows: list[RecordRow] = []
         while more:
@@ -308,12 +327,12 @@ class StateFile:
             _log.warning(text, self._driver.name, path, path)
             await self._write()
             return
-        if rows or now // 3600 != self._database.hour:
+        if rows or synced != self.synced or now // 3600 != self._database.hour:
             hours = self._records.hours(clock.monotonic_ns()) or FIRST_HOUR
-            write = partial(self._database.write, rows, now, hours)
+            write = partial(self._database.write, rows, now, hours, synced)
             since = await on_disk(self._driver.loop, write)
             self._records.resume(hours, False, since, clock.monotonic_ns())
-        self._cursor = cursor
+        self._cursor, self.synced = cursor, synced
 
     def _failed(self, why: object) -> None:
         """Logs the error once, until a write succeeds."""

@@ -88,23 +88,37 @@ cdef void sync_request_sent(swim_t* s) noexcept nogil:
         alarm_set(s, STATE_TIMER_SYNC_TIMEOUT, state.sync_deadline_ns)
 
 
+cdef void abort_comparison(swim_t* s) noexcept nogil:
+    cdef session_t* session
+    cdef uint32_t i
+    for i in range(<uint32_t>STREAMS_MAX):
+        session = s.sessions[i]
+        if session != NULL and session.request == state_of(s).question:
+            session_end(s, session, NULL, 0)
+            return
+
+
 cdef void sync_timed_out(swim_t* s) noexcept nogil:
     """Abort the request unless its response has arrived. The next request gets twice the timeout,
     because the network may be slow."""
     cdef state_t* state = state_of(s)
-    cdef session_t* session
-    cdef uint32_t i
     if not state.syncing or state.question == 0 or state.answered:
         return
     if s.now_ns < state.sync_deadline_ns:    # the timer was set for an earlier request
         alarm_set(s, STATE_TIMER_SYNC_TIMEOUT, state.sync_deadline_ns)
         return
     state.sync_timeout_ns = min(2 * state.sync_timeout_ns, s.settings.tcp_timeout_ns)
-    for i in range(<uint32_t>STREAMS_MAX):
-        session = s.sessions[i]
-        if session != NULL and session.request == state.question:
-            session_end(s, session, NULL, 0)
-            return
+    abort_comparison(s)
+
+
+cdef void note_synced_with(swim_t* s, const owner_t* peer) noexcept nogil:
+    """Record that this node has all records of a peer."""
+    cdef state_t* state = state_of(s)
+    cdef addr_t own, other
+    identity_addr_t(s.identity, &own)
+    identity_addr_t(peer.identity, &other)
+    if not addr_same_ip(&own, &other) or peer.entry.hash == state.sync_source:
+        state.synced_remotely = True
 
 
 cdef void sync_compared(swim_t* s) noexcept nogil:
@@ -116,6 +130,7 @@ cdef void sync_compared(swim_t* s) noexcept nogil:
         return
     if state.asked != NULL:
         state.asked.sync_rank = SYNC_COMPARED
+        note_synced_with(s, state.asked)
     state.syncing_peers += state.asked_syncs
     state.synced = state.synced or not state.asked_syncs
     sync_continue(s)

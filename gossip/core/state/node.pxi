@@ -94,6 +94,8 @@ cdef struct state_t:
     uint32_t sync_request           # completes at the end of the initial sync
     int64_t sync_timeout_ns
     int64_t sync_deadline_ns
+    bint synced_remotely            # it has had all records of a peer on another machine
+    uint64_t sync_source            # hash of the name of a peer that counts as such a peer
     bint watched                    # a reader waits for the next change
     uint64_t[STATE_STATS] stats
 

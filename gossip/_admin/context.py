@@ -32,6 +32,7 @@ class AdminContext:
             completes when all components have applied them.
         reloaded: whether the last reload succeeded.
         certificates: the certificate chain of the HTTP server.
+        service_certificates: returns the certificates from an external CA, each with a description.
         written: files and directories that the agent writes, besides those of the node.
         crowded: whether the HTTP server is at its connection limit.
         rpc_is_open: whether the RPC accepts commands without a key.
@@ -48,6 +49,7 @@ class AdminContext:
     reload: Callable[[], object] | None = None
     reloaded: bool = True
     certificates: Sequence[Certificate] = ()
+    service_certificates: Callable[[], Iterable[tuple[str, Certificate]]] = tuple
     written: Collection[str | PurePath | None] = ()
     crowded: Callable[[], bool] = bool
     rpc_is_open: Callable[[], bool] = bool
@@ -63,6 +65,17 @@ class AdminContext:
                 "continues alone (at most 5 minutes after its start); then you can save or "
                 "restore a snapshot"
             )
+
+    def not_synced(self) -> str:
+        """Returns the explanation if the node has never had the data of its pool, and else ""."""
+        if self.services is None or not self.services._readiness.is_not_synced():
+            return ""
+        return self.services._readiness.explanation
+
+    def require_synced(self) -> None:
+        """Call it before reporting that something does not exist. Raises StateError."""
+        if reason := self.not_synced():
+            raise gossip.StateError(reason)
 
     @property
     def node(self) -> gossip.Node:

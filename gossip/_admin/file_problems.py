@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from tempfile import TemporaryFile
@@ -33,7 +33,8 @@ async def file_problems(context: AdminContext) -> Sequence[gossip.Problem]:
     timed_out = [_problem("disk", "a disk", "it does not answer")]
     return [
         *(found.result() if found.done() else timed_out),
-        *_certificate_problems(context.certificates),
+        *_certificate_problems((x.subject.rfc4514_string(), x) for x in context.certificates),
+        *_certificate_problems(dict.fromkeys(context.service_certificates())),
     ]
 
 
@@ -72,13 +73,15 @@ def _key_file_problems(node: gossip.Memberlist) -> Iterator[gossip.Problem]:
         yield _problem("key-file", file, text)
 
 
-def _certificate_problems(certificates: Sequence[Certificate]) -> Iterator[gossip.Problem]:
+def _certificate_problems(
+    certificates: Iterable[tuple[str, Certificate]],
+) -> Iterator[gossip.Problem]:
     """Reports certificates that have expired or expire soon: within `CERTIFICATE_DAYS`, or within
     the last fifth of their validity if that is shorter."""
     now = datetime.now(UTC)
-    for each in certificates:
+    for name, each in certificates:
         ends = each.not_valid_after_utc
         soon = min(timedelta(days=limits.CERTIFICATE_DAYS), (ends - each.not_valid_before_utc) / 5)
         if ends - now < soon:
             text = f"{'ends' if ends > now else EXPIRED} on {ends:%Y-%m-%d at %H:%M} UTC"
-            yield _problem("cert", each.subject.rfc4514_string(), text)
+            yield _problem("cert", name, text)

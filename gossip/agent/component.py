@@ -34,6 +34,7 @@ class Context(AdminContext):
         default_servers: servers that run only by default, and may fall back to a free port.
         given: the explicitly given settings, including the node's.
         leave: stops the agent, at a client's request.
+        leaves_for_good: whether such a request, and not a signal, is stopping the agent.
         servers: the servers by setting name, such as `http`.
         forwarder: forwards requests to other datacenters.
         registrations: the store of local registrations, if they are persisted.
@@ -45,6 +46,7 @@ class Context(AdminContext):
     default_servers: Collection[str] = ()
     given: Mapping[str, Any] = field(default_factory=dict)
     leave: Callable[[], object] = bool
+    leaves_for_good: bool = False
     servers: dict[str, Any] = field(default_factory=dict)
     forwarder: Forwarder | None = None
     registrations: RegistrationStore | None = None

@@ -22,6 +22,7 @@ from gossip.agent.components.tags_file import TagsFileComponent
 from gossip.agent.components.wan_gateway import GatewayComponent
 from gossip.agent.config.option_names import format_config_error
 from gossip.agent.data_dir_lock import DataDirLock
+from gossip.agent.remembered_members import RememberedMembersComponent
 
 OUTER_COMPONENTS: tuple[type[Component], ...] = (
     DataDirLock,
@@ -34,6 +35,7 @@ INNER_COMPONENTS: tuple[type[Component], ...] = (
     KeysComponent,
     TagsComponent,
     TagsFileComponent,
+    RememberedMembersComponent,
     MetricsComponent,
     RpcComponent,
     CatalogComponent,

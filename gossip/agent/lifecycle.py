@@ -87,7 +87,7 @@ class Agent:
                 settings.default_servers,
                 settings.values,
                 written=(agent.raft, agent.data_dir, agent.log_file, agent.tags_file),
-                leave=self.stop,
+                leave=self._leave_for_good,
                 reload=self.reload if self._reloads else None,
             )
             self._outer_components = build(OUTER_COMPONENTS, self.context, bare=bare)
@@ -99,6 +99,10 @@ class Agent:
         """Replaces the node with a bare member."""
         self._auto_mode = self._switching = False
         self._build(replace(self._settings.node_config(bare=True), **overrides), bare=True)
+
+    def _leave_for_good(self) -> None:
+        self.context.leaves_for_good = True
+        self.stop()
 
     def stop(self, number: signal.Signals | None = None) -> None:
         """Stops the agent. It leaves gracefully unless the signal or the settings say otherwise."""

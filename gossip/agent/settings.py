@@ -285,7 +285,7 @@ class AgentConfig:
         IntentionAction,
         Choice(get_args(IntentionAction)),
         "whether a service may call another one if no intention matches; the strictest default "
-        "in the pool applies",
+        "in the pool applies. Unless you set it, an agent that has never synced denies such calls",
     ] = "allow"
     identity: Annotated[
         Sequence[str],
@@ -335,6 +335,11 @@ class AgentConfig:
     wan_join: Annotated[
         Sequence[str], Checked(seeds_problem), "gateways of other datacenters, as seeds"
     ] = ()
+    wan_local_port: Annotated[
+        int,
+        Count(0, 65535, core=False),
+        "the TCP port at which a gateway serves the agents of its own pool; 0 takes a free one",
+    ] = 0
     wan_key_file: Annotated[
         File, "a file with the key that all gateways share; required unless `wan` is on loopback"
     ] = None

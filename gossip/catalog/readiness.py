@@ -1,4 +1,15 @@
-"""Decides when a node knows enough about its pool to report that a service does not exist."""
+"""Answers whether a node has the data of its pool.
+
+| state      | the node                 | lookups             | call without a rule | as a gateway |
+|------------|--------------------------|---------------------|---------------------|--------------|
+| STARTING   | still waits for its pool | fail                | refused             | declines     |
+| NOT_SYNCED | never had the data       | HTTP fails if empty | refused             | declines     |
+| CUT_OFF    | reaches no other machine | use its last data   | the default         | declines     |
+| CURRENT    | is in its pool           | use its data        | the default         | answers      |
+
+A node can be NOT_SYNCED only if all its seeds are certainly on other machines. Any other node may
+be the first of a new pool. DNS, `/ready` and `Services.ready` distinguish only STARTING.
+"""
 
 from __future__ import annotations
 
@@ -8,13 +19,16 @@ import socket
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from enum import Enum, auto
 from pathlib import Path
 
 import gossip
-from gossip._io.addresses import is_local
-from gossip._io.seed_functions import as_list
+from gossip._io.addresses import is_local, is_loopback, local_addresses
+from gossip._io.seed_functions import as_list, static_seeds
 from gossip._io.seed_resolver import NoRecordsError, Seed, SeedError, lookup, parse_seed, resolve
+from gossip._io.tasks import in_background
 from gossip._serf.snapshot import replay
+from gossip._util.text import printable
 from gossip.members import DEFAULT_PORT, SRV_PREFIX
 
 ALONE_SECONDS = 30.0
@@ -29,14 +43,37 @@ NO_ADDRESS = {socket.EAI_NONAME, getattr(socket, "EAI_NODATA", socket.EAI_NONAME
 
 WAIT_SECONDS, POLL_SECONDS = 2.0, 0.01
 
+SYNC_SECONDS = 0.5
+"""The first timeout of an attempt to sync with another machine, and the pause after it."""
+
+RESOLVE_SECONDS = 5.0
+"""Interval at which a node that has not synced resolves its seeds."""
+
+SEEDS_SHOWN = 5
+
+NOT_SYNCED_HEADER = "X-Gossip-Not-Synced"
+"""Marks an error or a default of `deny` that is due only to NOT_SYNCED, and has the explanation."""
+
 _log = logging.getLogger("gossip")
 
 
+class PoolData(Enum):
+    """The states of the table above."""
+
+    STARTING = auto()
+    NOT_SYNCED = auto()
+    CUT_OFF = auto()
+    CURRENT = auto()
+
+
 class Readiness:
-    """A callable that returns whether the node has synced with its pool. Once true, it stays true.
+    """A callable that returns whether the node is past STARTING. Once true, it stays true.
 
     An empty result makes load balancers drop every instance. So a node must not serve one just
     after starting, or while its pool rejects it.
+
+    Attributes:
+        misses_members: returns whether an agent still looks for the members from before its stop.
     """
 
     def __init__(self, node: gossip.Node, clock: Callable[[], float] | None = None) -> None:
@@ -46,10 +83,13 @@ class Readiness:
         self._timeout = LOST_SECONDS if self._remembers else ALONE_SECONDS
         self._deadline = clock() + self._timeout
         self._ready = self._is_first = False
+        self.misses_members: Callable[[], bool] = bool
+        self._is_following = self._seeds_are_remote = False
+        self._has_resolved = self._has_tried = False
 
     def __call__(self) -> bool:
         if not self._ready:
-            self._ready = self._is_synced()
+            self._ready = self._has_started()
         return self._ready
 
     async def wait(self) -> None:
@@ -61,7 +101,89 @@ class Readiness:
                 while self._node.joined and not self():
                     await asyncio.sleep(POLL_SECONDS)
 
-    def _is_synced(self) -> bool:
+    def state(self) -> PoolData:
+        if not self():
+            return PoolData.STARTING
+        if self.is_not_synced():
+            return PoolData.NOT_SYNCED
+        return PoolData.CUT_OFF if self._is_cut_off() else PoolData.CURRENT
+
+    def is_not_synced(self) -> bool:
+        """A quick test for NOT_SYNCED, which can also be true while STARTING. It needs `follow`."""
+        return self._seeds_are_remote and not self._node.state._running.has_synced()
+
+    @property
+    def explanation(self) -> str:
+        """Explains NOT_SYNCED, for errors, the log and `gossip doctor`."""
+        seeds = static_seeds(self._node.config.seeds)
+        shown = ", ".join(seeds[:SEEDS_SHOWN]) + (", ..." if seeds[SEEDS_SHOWN:] else "")
+        return (
+            f"not synced yet: this machine has never received the pool's data from its seeds "
+            f"({printable(shown)}). If it is the first machine of its pool, list it among its own "
+            "seeds, or give it none"
+        )
+
+    async def follow(self) -> None:
+        """Starts to track NOT_SYNCED, and waits briefly for the first result. A program that only
+        looks up services does not call this, and sends nothing for it."""
+        node, seeds = self._node, as_list(self._node.config.seeds)
+        if not seeds or any(map(callable, seeds)) or self._is_first or node._driver is None:
+            return
+        if not (self._is_following or node.state._running.has_synced()):
+            self._is_following = self._seeds_are_remote = True
+            node._driver.tasks.start(self._follow())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(WAIT_SECONDS):
+                while (
+                    self.is_not_synced() and self() and not (self._has_resolved and self._has_tried)
+                ):
+                    await asyncio.sleep(POLL_SECONDS)
+
+    async def _follow(self) -> None:
+        node, is_certain = self._node, False
+        with suppress(gossip.StateError):  # the node was closed
+            async with in_background(self._sync()):
+                while not node.state._running.has_synced():
+                    are_remote = await _are_seeds_remote(node)
+                    if are_remote is False:
+                        break
+                    # A name server that fails later does not make this node the first of its pool.
+                    self._seeds_are_remote = is_certain = is_certain or bool(are_remote)
+                    self._has_resolved = True
+                    await asyncio.sleep(RESOLVE_SECONDS)
+            self._seeds_are_remote = False
+
+    async def _sync(self) -> None:
+        from gossip.catalog.first_sync import try_to_sync  # most nodes never need it
+
+        node, seconds, is_logged = self._node, SYNC_SECONDS, False
+        with suppress(gossip.StateError):
+            while not node.state._running.has_synced():
+                if self._seeds_are_remote:
+                    await try_to_sync(node, seconds)
+                    seconds = min(2 * seconds, node.config.tcp_timeout)
+                self._has_tried = True
+                await asyncio.sleep(SYNC_SECONDS)
+                if not is_logged and self.state() is PoolData.NOT_SYNCED:
+                    is_logged = True
+                    _log.warning("%s: %s", node.name, self.explanation)
+
+    def _is_cut_off(self) -> bool:
+        node, joining = self._node, self._node._retry_join
+        if node.isolated or joining.may_miss_pool() or self.misses_members():
+            return True
+        if not node.joined:
+            return self._remembers
+        # A node is never `isolated` while a member of its own machine answers.
+        host, lost = node.address.host, 0
+        for member in node.members():
+            if member.address.host != host and member.status != "left":
+                if member.status == "alive" and not member.silent:
+                    return False
+                lost += 1
+        return lost > 1  # if the only other member is lost, either of the two may be cut off
+
+    def _has_started(self) -> bool:
         if self._node.joined:
             return self._node.state.ready
         if not self._node.config.seeds and not self._remembers:
@@ -75,6 +197,25 @@ class Readiness:
         text = "no member has answered for %.0f s: answering for services without the other members"
         _log.warning(text, self._timeout)
         return True
+
+
+async def _are_seeds_remote(node: gossip.Node) -> bool | None:
+    """Whether all seeds are on other machines; None if that depends on an unresolved name."""
+    machines, port = node._retry_join.machines, node.config.bind_address.port or DEFAULT_PORT
+    if machines is None or machines.reached_itself:
+        return False
+    # Not `is_local`: with `ip_nonlocal_bind`, which load balancers set, it accepts any address.
+    own = {str(ip) for _, ip in local_addresses()}
+    are_resolved = True
+    for seed in static_seeds(node.config.seeds):
+        try:
+            hosts = [each.host for each in await resolve(parse_seed(seed, port))]
+        except SeedError:
+            are_resolved = False
+            continue
+        if any(host in own or is_loopback(host) or machines.is_here(host) for host in hosts):
+            return False
+    return are_resolved or None
 
 
 async def _is_first(node: gossip.Node) -> bool:

@@ -16,6 +16,7 @@ from gossip._io.randomness import rng
 from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._tls.client_context import client_context
 from gossip._util.text import decode_text, one_line
+from gossip.catalog.readiness import NOT_SYNCED_HEADER
 from gossip.errors import ConfigError, GossipError
 from gossip.mesh.endpoints import GATEWAY
 from gossip.mesh.errors import AgentError
@@ -42,6 +43,10 @@ class AgentResponse:
 
 
 ResponseCallback = Callable[[AgentResponse], object]
+
+
+class _NotSyncedError(AgentError):
+    """The agent has no result, and lacks the data of its pool."""
 
 
 class AgentClient:
@@ -97,20 +102,27 @@ class AgentClient:
         """Sends a PUT request. Raises AgentError."""
         await self.request(path, body, method="PUT")
 
-    async def request_with_retry(self, path: str, seconds: float) -> AgentResponse:
-        """Like `request`, but retries for `seconds` while the agent is down or has not joined."""
+    async def request_with_retry(
+        self, path: str, seconds: float, *, or_empty: bool = False
+    ) -> AgentResponse:
+        """Like `request`, but retries for `seconds` while the agent is down or has not joined.
+
+        or_empty: return an empty list instead of waiting for the agent's first sync.
+        """
         deadline = asyncio.get_running_loop().time() + seconds
         has_joined = False
         while True:
             try:
                 return await self.request(path)
             except AgentError as error:
+                if or_empty and isinstance(error, _NotSyncedError):
+                    return AgentResponse([], {})
                 # 500 means either "not joined yet" or a lasting error, such as a missing key.
-                if error.status == 500 and not has_joined:
+                if error.status in _UNAVAILABLE or isinstance(error, _NotSyncedError):
+                    has_joined = False
+                elif error.status == 500 and not has_joined:
                     if has_joined := await self._has_joined():
                         continue  # it may have joined between the two requests
-                elif error.status in _UNAVAILABLE:
-                    has_joined = False
                 else:
                     raise
                 if asyncio.get_running_loop().time() > deadline:
@@ -127,17 +139,19 @@ class AgentClient:
         try:
             await self.request(f"health/service/{GATEWAY}")
         except AgentError as error:
-            return error.status not in (*_UNAVAILABLE, 500)
+            return isinstance(error, _NotSyncedError) or error.status not in (*_UNAVAILABLE, 500)
         return True
 
-    async def watch(self, paths: Mapping[str, ResponseCallback], timeout: float) -> None:
+    async def watch(
+        self, paths: Mapping[str, ResponseCallback], timeout: float, *, or_empty: bool = False
+    ) -> None:
         """Calls each path's callback with the current response, and later with each new one.
 
-        Raises AgentError, in which case no path is watched.
+        Raises AgentError, in which case no path is watched. or_empty: see `request_with_retry`.
         """
         first = {}
         for path, callback in paths.items():
-            first[path] = await self.request_with_retry(path, timeout)
+            first[path] = await self.request_with_retry(path, timeout, or_empty=or_empty)
             with self._translate_errors():
                 callback(first[path])
         for path, callback in paths.items():
@@ -196,7 +210,8 @@ async def _read_response(reader: asyncio.StreamReader, path: str) -> AgentRespon
     is_missing_key = status == 404 and path.startswith("kv/") and "x-consul-index" in headers
     if status != 200 and not is_missing_key:
         text = one_line(data[:500].decode(errors="replace").strip())
-        raise AgentError(f"the agent refuses {path.partition('?')[0]}: {text}", status)
+        kind = _NotSyncedError if NOT_SYNCED_HEADER.lower() in headers else AgentError
+        raise kind(f"the agent refuses {path.partition('?')[0]}: {text}", status)
     return AgentResponse(json.loads(data or b"null"), headers)
 
 

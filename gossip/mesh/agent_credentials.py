@@ -10,6 +10,7 @@ from typing import Any
 from gossip._tls.service_contexts import Identity
 from gossip._tls.spiffe import parse_spiffe_uri
 from gossip.catalog import Intention
+from gossip.catalog.readiness import NOT_SYNCED_HEADER
 from gossip.mesh.agent_client import AgentClient, AgentResponse
 from gossip.mesh.authorization import Rules
 from gossip.mesh.errors import AgentError
@@ -65,9 +66,14 @@ class AgentCredentials:
             Intention(each["SourceName"], each["DestinationName"], each["Action"] == "allow")
             for each in response.body[self._endpoint.service] or ()
         )
-        rules = Rules(listed, response.headers.get("x-consul-default-acl-policy") == "allow")
+        allows = response.headers.get("x-consul-default-acl-policy") == "allow"
+        rules = Rules(listed, allows, response.headers.get(NOT_SYNCED_HEADER.lower(), ""))
+        if rules.not_synced and self._newest.default:  # the agent has lost what this proxy knows
+            denials = (each for each in listed if not each.allowed)
+            self._endpoint.authorizer.update(Rules((*self._newest.intentions, *denials), True))
+            return
         time = float(response.headers.get("x-gossip-rules-time", 0))
-        if time >= self._newest_time:
+        if time >= self._newest_time or self._newest.not_synced:
             self._newest, self._newest_time = rules, time
             self._log_once.reset("older")
         else:  # the agent has restarted and lost intentions: accept only its denials

@@ -21,17 +21,19 @@ class Rules:
     """An immutable snapshot of the intentions.
 
     default: whether a call that matches no intention is allowed; None while they are unknown.
+    not_synced: the explanation, if the default is false only because the pool's rules are missing.
     """
 
     intentions: tuple[IntentionLike, ...] = ()
     default: bool | None = None
+    not_synced: str = ""
 
     def denial_reason(self, caller: ServiceName, local: ServiceName) -> str:
         """Returns why `caller` may not call `local`, or "" if it may."""
         rule = match_intention(self.intentions, caller, local.service, local.datacenter)
         if self.default if rule is None else rule.allowed:
             return ""
-        why = "no rule allows it, and the default is deny"
+        why = self.not_synced or "no rule allows it, and the default is deny"
         if self.default is None:
             why = f"{local.service} does not know the rules now"
         elif rule is not None:

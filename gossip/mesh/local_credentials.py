@@ -46,12 +46,17 @@ class LocalCredentials:
         return self._policy.signed
 
     def _rules(self) -> Rules:
-        if not self._services.ready:  # not synced yet: missing intentions could allow everything
+        readiness = self._services._readiness
+        if not self._services.ready:  # missing intentions could allow everything
             return Rules()
+        not_synced = readiness.is_not_synced()  # first, as the sync may end during this call
         index = self._node.state.shared.index_of(INTENTION)
         if index != self._intentions[0]:
             wanted, every = (self._endpoint.service, "*"), Intentions(self._node).all()
             self._intentions = index, tuple(x for x in every if x.destination.lower() in wanted)
+        if not_synced:
+            return Rules(self._intentions[1], False, readiness.explanation)
+        self.needs_agent()  # reads the default again, which that sync may have brought
         return Rules(self._intentions[1], self._policy.allows)
 
     def refresh(self) -> None:

@@ -66,7 +66,7 @@ class Upstreams:
         if target.datacenter == datacenter:
             paths[self._remote.path(target)] = partial(self._on_instances, target)
         self.instances[target] = Instances()
-        await self._agent.watch(paths, timeout)
+        await self._agent.watch(paths, timeout, or_empty=True)
 
     def _on_gateways(self, response: AgentResponse) -> None:
         self._gateways.update(map(Endpoint.from_entry, response.body))

@@ -75,6 +75,18 @@ async def test_a_file_that_could_not_work_is_refused(tmp_path, leaf, said):
         Part(Context(node("a"), settings(tmp_path, *texts)))
 
 
+@pytest.mark.parametrize(("age", "levels"), [(0, []), (0.9, ["WARN"]), (2, ["FAIL"])])
+async def test_doctor_reports_a_certificate_that_expires(tmp_path, age, levels):
+    leaf = issued(age=age)
+    async with node("a", key=POOL) as member:
+        context = Context(member, settings(tmp_path, leaf.certificate, leaf.private))
+        async with running(build(INNER_COMPONENTS, context)):
+            findings = (await Agent(context).ask("gossip/doctor")).json["findings"]
+    found = [each for each in findings if each["code"] == "cert"]
+    assert [each["level"] for each in found] == levels
+    assert all(each["text"].startswith("the certificate of the service db ") for each in found)
+
+
 async def test_certificates_need_their_roots():
     with pytest.raises(gossip.ConfigError, match="needs service_roots_file"):
         Part(Context(node("a"), AgentConfig(service_cert_file=["db=db.pem"])))

@@ -17,7 +17,8 @@ from gossip.agent.component_list import INNER_COMPONENTS, build
 from gossip.agent.settings import AgentConfig
 from gossip.catalog.records import GATEWAY
 from gossip.servers.http.params import HTTPError
-from gossip.servers.http.wan.forwarder import LanForwarder, RemoteRequest
+from gossip.servers.http.wan.forwarder import RemoteRequest
+from gossip.servers.http.wan.hops import LanForwarder
 from tests.support import waiting
 from tests.support.catalog_nodes import SECONDS_MAX, node
 from tests.support.http_client import ask

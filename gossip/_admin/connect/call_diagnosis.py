@@ -81,7 +81,10 @@ def _steps(
     if rule is not None:
         yield allowed, f"the rule `{printable(format_intention(rule))}` decides"
     else:
-        yield allowed, f"no rule matches, and the default is {'allow' if allowed else 'deny'}"
+        reason = f"the default is {'allow' if allowed else 'deny'}"
+        if manager.denies_until_synced:
+            reason = f"the agent is {manager.services._readiness.explanation}"
+        yield allowed, f"no rule matches, and {reason}"
     name = destination.service
     yield _instances_step(manager, name, f"start `gossip connect {name} --local PORT` beside it")
 

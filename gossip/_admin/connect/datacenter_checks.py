@@ -82,7 +82,10 @@ async def datacenter_problems(manager: ConnectManager) -> list[gossip.Problem]:
         known = *manager.certificates.remote_roots, *remote.failed(), *await remote.others()
         names = {name.lower(): name for name in known}
         names.pop(manager.policy.datacenter, None)
-        found += await asyncio.gather(*(_examine(manager, remote, x) for x in names.values()))
+        if names:  # the gateways of a single datacenter have nothing to reach
+            examining = asyncio.gather(*(_examine(manager, remote, x) for x in names.values()))
+            examined, faults = await asyncio.gather(examining, remote.faults())
+            found += [*examined, *(("wan-gateway", printable(each)) for each in faults)]
     return [gossip.Problem(time.time(), code, "", text) for code, text in found if text]
 
 

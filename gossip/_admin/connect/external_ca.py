@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import pairwise
@@ -58,6 +58,16 @@ class ExternalCA:
 
     def roots(self) -> list[x509.Certificate]:
         return self._roots
+
+    def certificates(self) -> Iterator[tuple[str, x509.Certificate]]:
+        """Yields the certificates on which the local services depend, each with a description."""
+        for service, leaf in self._leaves.items():
+            own, *issuers = chain = x509.load_pem_x509_certificates(leaf.certificate.encode())
+            yield f"the certificate of the service {service}", own
+            roots = [each for each in self._roots if _is_issued(chain[-1], each)]
+            root = max(roots, key=lambda each: each.not_valid_after_utc)
+            for each in dict.fromkeys([*issuers, root]):
+                yield f"the certificate of the issuer {each.subject.rfc4514_string()}", each
 
     def leaf(self, service: str) -> Leaf:
         """Returns a service's certificate. Raises StateError if it is missing or expired."""

@@ -45,6 +45,7 @@ class Remote(Protocol):
     methods."""
 
     def failed(self) -> set[str]: ...
+    async def faults(self) -> list[str]: ...
     async def others(self) -> list[str]: ...
     async def get(self, datacenter: str, path: str) -> Any: ...
 
@@ -68,17 +69,22 @@ class ConnectManager:
         services: Services,
         datacenter: str = "dc1",
         *,
-        allows: bool = True,
+        allows: bool | None = None,
         users: Mapping[str, int] | None = None,
         service_keys: Callable[[], Sequence[bytes]] | None = None,
         issuer: Issuer | None = None,
     ) -> None:
-        """allows: whether this agent allows calls that match no intention. issuer: an external CA
-        to use instead of the CA that is derived from the keys."""
+        """allows: whether this agent allows calls that match no intention; None: once it has
+        synced. issuer: an external CA to use instead of the CA that is derived from the keys."""
         self.services, self.users, self.service_keys = services, users, service_keys
         node = self._node = services.node
+        self._waits_for_sync = allows is None
         self.policy = Policy(
-            allows, datacenter.lower(), users is not None, bool(service_keys), bool(issuer)
+            allows is not False,
+            datacenter.lower(),
+            users is not None,
+            bool(service_keys),
+            bool(issuer),
         )
         keys = service_keys or (lambda: node.keyring.keys)
         self.certificates = Certificates(
@@ -101,12 +107,19 @@ class ConnectManager:
         return self.policy.identity or self.policy.service_key
 
     @property
+    def denies_until_synced(self) -> bool:
+        """Whether the agent was given no default, and lacks the rules of its pool."""
+        return self._waits_for_sync and self.services._readiness.is_not_synced()
+
+    @property
     def allows(self) -> bool:
         """Whether calls that match no intention are allowed.
 
         They are denied if any agent's default is to deny, and also while some intentions are
-        unreadable or not applied yet.
+        unreadable, not applied yet or not received yet.
         """
+        if self.denies_until_synced:
+            return False
         index = self._node.state.index_of(POLICY)
         if index != self._pool_default[0]:
             self._pool_default = index, pool_policy(self._node).allows
@@ -143,20 +156,21 @@ class ConnectManager:
 
     def _state_of_rules(self) -> object:
         keys = self.service_keys and self.service_keys()  # a new key re-signs the list
-        return self.store.read(), self.store.time, self.allows, keys
+        return self.store.read(), self.store.time, self.allows, self.denies_until_synced, keys
 
     def decide(self, caller: ServiceName | str, destination: str) -> tuple[bool, Intention | None]:
         """Returns whether a call is allowed, and the matching intention.
 
         A `str` caller is matched literally, without a datacenter.
         """
+        default = self.allows  # first, as the sync may end during this call
         if isinstance(caller, str):
             rule = self.intentions.decisive(caller, destination)
         else:
             rule = match_intention(
                 self.intentions.all(), caller, destination, self.policy.datacenter
             )
-        return self.allows if rule is None else rule.allowed, rule
+        return default if rule is None else rule.allowed, rule
 
     def count(self, key: CallKey, number: int) -> None:
         if key not in self.counts and len(self.counts) >= COUNTS_MAX:
@@ -173,6 +187,7 @@ class ConnectManager:
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Keeps certificates and intentions up to date for the duration of the block."""
+        await self.services._readiness.follow()
         shared, state = self._node.state.shared, self._node.state
         followed = (shared, INTENTION), (shared, CHANGED), (shared, SIGNED), (state, POLICY)
         works = [self._poll(), *(self._follow(*each) for each in followed)]
@@ -186,6 +201,7 @@ class ConnectManager:
         with suppress(gossip.StateError):  # the node was closed
             while True:
                 self.certificates.refresh()
+                self.rules_index.refresh()  # the first sync may change no record
                 if self.ready():
                     with suppress(gossip.NoRoomError, gossip.ClockError):
                         self.store.repair()

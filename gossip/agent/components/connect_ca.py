@@ -34,10 +34,13 @@ class ConnectCAComponent(Component):
         config = context.config
         self._keys = self._read_service_keys()
         self._external_ca = _load_external_ca(config)
+        if self._external_ca is not None:
+            context.service_certificates = self._external_ca.certificates
+        allows = config.default_intention == "allow"
         self._connect = context.calls = ConnectManager(
             context.catalog,
             config.datacenter,
-            allows=config.default_intention == "allow",
+            allows=None if allows and "default_intention" not in context.given else allows,
             users=resolve_users(config.identity) if config.identity else None,
             service_keys=(lambda: self._keys) if self._keys else None,
             issuer=self._external_ca,

@@ -13,6 +13,7 @@ from gossip._util.server_access_rules import parse_listen_address
 from gossip.agent.component import ANY_PORT, Component, Context
 from gossip.agent.components.dns_options import dns_options
 from gossip.agent.rejoin import rejoin_when_alone
+from gossip.agent.remembered_members import RememberedMembers
 from gossip.agent.settings import AgentConfig
 from gossip.servers.dns import Server
 
@@ -36,14 +37,14 @@ _SETTINGS = {
 def get_forwarder(context: Context) -> Forwarder | None:
     """Returns the forwarder, created on first use; None without `aiohttp`. Raises ConfigError."""
     if context.forwarder is None and find_spec("aiohttp") is not None:
-        from gossip.servers.http.wan.forwarder import LanForwarder, WanForwarder
+        from gossip.servers.http.wan.hops import LanForwarder, WanForwarder
 
         datacenter = context.config.datacenter
         if context.config.wan is None:
             context.forwarder = LanForwarder(context.node, datacenter)
         else:
             context.forwarder = WanForwarder(
-                _create_wan_node(context.node.name, context.config), datacenter
+                _create_wan_node(context.node.name, context.config), datacenter, context.node
             )
     return context.forwarder
 
@@ -87,8 +88,8 @@ class GatewayComponent(Component):
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        from gossip.servers.http.wan.forwarder import WanForwarder
         from gossip.servers.http.wan.gateway import run_gateway
+        from gossip.servers.http.wan.hops import WanForwarder
 
         context, forwarder = self.context, self.context.forwarder
         assert isinstance(forwarder, WanForwarder)
@@ -96,8 +97,10 @@ class GatewayComponent(Component):
         datacenter, ready = context.config.datacenter, context.ready
         self._dns = Server(context.catalog, ANY_PORT, datacenter=datacenter, ready=ready)
         await self.apply()
+        port = context.config.wan_local_port
         async with (
-            run_gateway(context.node, context.servers["http"], self._dns.answered, forwarder),
+            run_gateway(context.node, context.servers["http"], self._dns.answered, forwarder, port),
+            RememberedMembers(context, forwarder.node, "gateways.json").running(),
             in_background(rejoin_when_alone(forwarder.node)),
         ):
             yield

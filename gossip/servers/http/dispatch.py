@@ -15,6 +15,7 @@ import json
 from collections.abc import Hashable
 from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
 from urllib.parse import unquote
 
 from aiohttp import web
@@ -34,6 +35,7 @@ from gossip.servers.http.handler_types import (
     Route,
     to_reply,
 )
+from gossip.servers.http.not_synced import unless_absent
 from gossip.servers.http.params import HTTPError, blocking_params, flag, status_of
 from gossip.servers.http.response_cache import Response, ResponseCache
 from gossip.servers.http.routes import RAFT_ROUTES, ROUTES, route
@@ -64,11 +66,24 @@ LOCAL_READS = ("/v1/agent/", "/v1/catalog/", "/v1/coordinate/", "/v1/health/", "
 read."""
 
 
+class _State(NamedTuple):
+    """The state in which a result was read. version: the index of its last change."""
+
+    version: int
+    isolated: bool
+    not_synced: bool
+
+    @property
+    def has_leader(self) -> bool:
+        return not (self.isolated or self.not_synced)
+
+
 class API:
     """The request handler for Consul's API and for the web UI at `/ui`."""
 
     def __init__(self, pool: HandlerContext, tokens: Tokens, page: UIHandler) -> None:
         self._context = pool
+        self._is_not_synced = pool.services._readiness.is_not_synced
         self.tokens = tokens
         self._page = page
         self._waits: set[asyncio.Timeout] = set()
@@ -156,16 +171,19 @@ class API:
             found = await handler(self._context, parsed)
             group = self._context.group
             has_leader = group is None or bool(group.status.leader)
-            return _response(
-                Reply(200) if found is None else to_reply(found), has_leader=has_leader
-            )
+            reply = Reply(200) if found is None else to_reply(found)
+            if not has_leader and request.method == "GET" and self._is_not_synced():
+                reply = unless_absent(self._context, path, reply)  # a `stale` read
+            return _response(reply, has_leader=has_leader)
         self._context.desk.require_joined()
         await self._wait(request, handler, parsed)
-        index, isolated = state = self._state(handler, parsed)
-        reply = await self._read(handler, parsed, index)
+        state = self._state(handler, parsed)
+        reply = await self._read(handler, parsed, state.version)
+        if state.not_synced:
+            reply = unless_absent(self._context, path, reply)
         if isinstance(reply.body, bytes) and _is_cacheable(handler, parsed):
             self._prepare(request, handler, parsed, state, reply)
-        return _response(reply, index, has_leader=not isolated)
+        return _response(reply, state.version, has_leader=state.has_leader)
 
     def _respond_now(self, request: Incoming, path: str, scope: Scope) -> Response | None:
         """Serves an authorized GET from the cache, or else from this node's data. Returns None if
@@ -183,6 +201,8 @@ class API:
         blocking_params(query)  # refuses an invalid `wait`
         state = self._state(handler, parsed)
         reply = handler.read_sync(self._context, parsed)
+        if reply is not None and state.not_synced:
+            reply = unless_absent(self._context, path, reply)
         return None if reply is None else self._prepare(request, handler, parsed, state, reply)
 
     def _is_remote(self, datacenter: str | None) -> bool:
@@ -212,31 +232,36 @@ class API:
         request: Incoming,
         handler: BlockingQuery,
         parsed: Request,
-        state: tuple[int, bool],
+        state: _State,
         reply: Reply,
     ) -> Response:
         """Builds the response for a result read in `state`, and caches it if it is cacheable."""
         assert isinstance(reply.body, bytes)
-        index, isolated = state
-        response = Response(reply.status, _headers(reply, index, not isolated), reply.body)
-        if reply.status != 200 or not _is_cacheable(handler, parsed):
+        index, isolated, not_synced = state
+        response = Response(reply.status, _headers(reply, index, state.has_leader), reply.body)
+        if reply.status != 200 or not_synced or not _is_cacheable(handler, parsed):
             return response
         current_index = handler.index_getter(self._context, parsed)
         node, desk = self._context.services.node, self._context.desk
 
         def is_fresh() -> bool:
             try:
-                return current_index() == index and node.isolated == isolated and desk.ready()
-            except gossip.StateError:  # the node was closed
+                return (
+                    current_index() == index
+                    and node.isolated == isolated
+                    and desk.ready()
+                    and not self._is_not_synced()
+                )
+            except (gossip.StateError, HTTPError):  # the node was closed, or the route now refuses
                 return False
 
         self._cache.store((request.raw_path, parsed.scope is None), response, is_fresh)
         return response
 
-    def _state(self, handler: BlockingQuery, parsed: Request) -> tuple[int, bool]:
-        """Returns the index of the last change, and whether this node is isolated. Call it before
-        the read, so that no change is missed."""
-        return handler.index(self._context, parsed), self._context.services.node.isolated
+    def _state(self, handler: BlockingQuery, parsed: Request) -> _State:
+        """Call it before the read, so that no change is missed."""
+        isolated, not_synced = self._context.services.node.isolated, self._is_not_synced()
+        return _State(handler.index(self._context, parsed), isolated, not_synced)
 
     async def _forward(
         self, datacenter: str, request: web.BaseRequest, path: str, payload: bytes

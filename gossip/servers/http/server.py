@@ -55,7 +55,7 @@ class Server(Starting):
         tls: ssl.SSLContext | None = None,
         plaintext: bool = False,
         scripts: bool = False,
-        allow_calls: bool = True,
+        allow_calls: bool | None = None,
         metrics: Callable[[], bytes] | None = None,
         on_leave: Callable[[], object] | None = None,
         on_reload: Callable[[], object] | None = None,
@@ -81,7 +81,8 @@ class Server(Starting):
                 path can then read the tokens.
             scripts: allow clients to register checks that run programs on this machine; needs a
                 token.
-            allow_calls: whether a service may call another one if no intention matches.
+            allow_calls: whether a service may call another one if no intention matches. By default
+                it may, once the node has the rules of its pool.
             metrics: returns the program's metrics in Prometheus format.
             on_leave: called when a client asks the program to leave its pool and exit.
             on_reload: called when a client asks the program to reload its files. If it returns an
@@ -183,6 +184,7 @@ class Server(Starting):
         Raises:
             BindError: the address or port cannot be used.
         """
+        await self.services._readiness.follow()
         self._listener = await Listener.open(
             self.api.handle, "HTTP", self._bind, self.tls, self.api.handle_sync
         )

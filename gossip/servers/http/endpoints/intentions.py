@@ -24,6 +24,7 @@ from gossip.servers.http.handler_types import (
     Routes,
     to_reply,
 )
+from gossip.servers.http.not_synced import not_synced_header
 from gossip.servers.http.params import HTTPError
 from gossip.servers.http.wan.roots import CONSULS_DOMAIN
 
@@ -45,6 +46,7 @@ class IntentionQuery(BlockingQuery):
 
     async def read(self, pool: HandlerContext, request: Request) -> Reply:
         headers = {
+            **(not_synced_header(pool) if pool.calls.denies_until_synced else {}),
             "X-Consul-Default-ACL-Policy": "allow" if pool.calls.allows else "deny",
             "X-Gossip-Rules-Time": str(pool.calls.store.time),
         }
@@ -130,6 +132,7 @@ def _with_id(pool: HandlerContext, request: Request) -> Intention:
     for each in pool.calls.intentions.all():
         if _id(each.source, each.destination) == request.rest.lower():
             return each
+    pool.desk.require_synced()
     raise HTTPError(404, "there is no intention with this ID")
 
 
@@ -187,6 +190,8 @@ async def _authorize(pool: HandlerContext, request: Request) -> Any:
     if intention is not None:
         pair = f"{intention.source} => {intention.destination}"
         reason = f"the intention {pair} (precedence {intention.precedence})"
+    elif calls.denies_until_synced:
+        reason = pool.services._readiness.explanation
     return {"Authorized": allowed, "Reason": reason}
 
 

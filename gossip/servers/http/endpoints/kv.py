@@ -52,13 +52,20 @@ class KV(BlockingQuery):
     """GET of one key, or with `recurse` or `keys` of all keys with that prefix."""
 
     def index(self, pool: HandlerContext, request: Request) -> int:
+        require_no_raft(pool)
         record = None if is_recursive(request) else pool.shared.record(KEY + request.rest)
         if record is not None:
             return pool.key_indexes.of(record.index)
         return pool.key_indexes.of(pool.shared.index_of(KEY + _watched_prefix(pool, request)))
 
     def index_getter(self, pool: HandlerContext, request: Request) -> Callable[[], int]:
-        return partial(pool.shared.kept().get, None, self.index, pool, request)
+        cached = partial(pool.shared.kept().get, None, self.index, pool, request)
+
+        def index() -> int:
+            require_no_raft(pool)  # a member's tag can change while no record does
+            return cached()
+
+        return index
 
     async def changed(self, pool: HandlerContext, request: Request, since: int) -> None:
         while True:
@@ -79,7 +86,6 @@ class KV(BlockingQuery):
         return entries_response(request, [_to_row(pool, record) for record in found])
 
     def read_sync(self, pool: HandlerContext, request: Request) -> Reply | None:
-        require_no_raft(pool)
         if is_recursive(request):
             return None
         record = pool.shared.record(KEY + require_key(request))
@@ -176,7 +182,8 @@ async def delete(pool: HandlerContext, request: Request) -> bool:
 
 def require_no_raft(pool: HandlerContext) -> None:
     """Refuses the request if other agents store the keys in Raft: the two stores would differ."""
-    if uses_raft(pool.services.node):
+    node = pool.services.node
+    if node._list_cache.get(uses_raft, uses_raft, node):
         text = "other agents store the keys of this pool in Raft: start this one with --raft, too"
         raise HTTPError(501, text)
 

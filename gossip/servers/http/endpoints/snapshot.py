@@ -85,7 +85,7 @@ def _drain(items: list[T]) -> Iterator[T]:
 def _reasons_for_gaps(pool: HandlerContext) -> Iterator[str]:
     """Yields the reasons why this agent's data may be incomplete."""
     node = pool.services.node
-    if node.isolated or (node.config.seeds and not node.joined):
+    if node.isolated or pool.desk.not_synced() or (node.config.seeds and not node.joined):
         yield "the agent has no contact with other members of its pool"
     if pool.calls.store.unreadable:
         yield "the intentions are signed with a key that the agent lacks"

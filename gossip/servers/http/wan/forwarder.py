@@ -1,9 +1,12 @@
 """Forwards requests to other datacenters through gateways, with failover.
 
 An ordinary agent sends a request to a gateway of its own pool (`LanForwarder`), which sends it to a
-gateway of the target datacenter (`WanForwarder`). The gateway that answered most recently is tried
-first, then the others by distance. A write is retried only if it cannot have been applied. A lookup
-of services is hedged: it also goes to the next gateway if the first one is slow.
+gateway of the target datacenter (`WanForwarder`); see `hops.py`.
+
+The gateway that answered most recently is tried first, then the others by distance. A write is
+retried only if it cannot have been applied. A lookup of services is hedged: it also goes to the
+next gateway if the first one is slow. A gateway that lacks one of its networks is used last; see
+`faults.py`.
 """
 
 from __future__ import annotations
@@ -14,8 +17,9 @@ import logging
 import ssl
 from abc import abstractmethod
 from base64 import urlsafe_b64encode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from time import monotonic
 from typing import Any, ClassVar, NamedTuple
 
 import aiohttp
@@ -23,13 +27,11 @@ from yarl import URL
 
 import gossip
 from gossip._io.randomness import rng
-from gossip._io.seed_functions import as_list
 from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.closing_mixin import Closing
-from gossip.catalog.load_balancing import nearest
-from gossip.catalog.records import GATEWAY
 from gossip.servers.http.params import HTTPError
-from gossip.servers.http.wan.nearest import NearestDatacenter, is_recent
+from gossip.servers.http.wan.faults import DECLINED, FAULTS_PATH, IF_HEALTHY, TOTAL
+from gossip.servers.http.wan.nearest import NearestDatacenter
 
 FORWARDABLE = tuple(
     f"/v1/{path}"
@@ -55,6 +57,9 @@ QUERY_TIMEOUT = 4.0
 HEDGE_SECONDS = 0.5
 """How long a lookup waits for one gateway before it also asks the next."""
 
+RECHECK_SECONDS = 2.0
+"""The pause between the probes of a gateway that has not answered."""
+
 _LOOKUPS = "/dns", "/v1/health/", "/v1/catalog/datacenters"
 
 DNS_BYTES_MAX = 4096
@@ -70,18 +75,21 @@ class Gateway(NamedTuple):
 
     name: str
     address: gossip.Address
+    silent: bool = False
 
 
 class RemoteRequest(NamedTuple):
     """A request to another datacenter.
 
     target: the path and query, including `dc`. seconds: the timeout for one gateway.
+    if_healthy: a faulty gateway must decline it.
     """
 
     target: URL
     method: str = "GET"
     body: bytes = b""
     seconds: float = RESPONSE_TIMEOUT
+    if_healthy: bool = False
 
     @property
     def is_lookup(self) -> bool:
@@ -121,6 +129,7 @@ class Forwarder(Closing):
         self._in_flight: dict[asyncio.Timeout, str] = {}
         self._last: dict[str, str] = {}
         self._unresponsive: set[str] = set()
+        self._rechecking: asyncio.Task[None] | None = None
         self.nearest = NearestDatacenter(self)
 
     @abstractmethod
@@ -141,8 +150,35 @@ class Forwarder(Closing):
         return
 
     async def forward(self, datacenter: str, request: RemoteRequest) -> RemoteResponse:
-        """Tries the gateways in turn. Raises HTTPError if none can be reached."""
-        waiting, failure = self._ordered(datacenter), None
+        """Tries the healthy gateways, then those that have declined, then the silent ones. Raises
+        HTTPError if none can be reached."""
+        gateways = self._ordered(datacenter)
+        failures: dict[Gateway, RemoteResponse] = {}
+        # A second gateway may appear while a blocking query waits.
+        has_choice = len(gateways) > 1 or "index" in request.target.query
+        first = request._replace(if_healthy=request.if_healthy or has_choice)
+        answering = [*filter(self._responds, gateways)]
+        silent, began = [each for each in gateways if each not in answering], monotonic()
+        response = await self._in_turn(datacenter, answering, first, failures)
+        if response is None and not request.if_healthy:
+            extents = {x: failures[x].headers.get(DECLINED) for x in gateways if x in failures}
+            rest = sorted(filter(extents.get, extents), key=lambda each: extents[each] == TOTAL)
+            if rest and monotonic() - began > CONNECT_TIMEOUT:  # a query must not block twice
+                request = request._replace(target=request.target.without_query_params("index"))
+            response = await self._in_turn(datacenter, rest + silent, request, failures)
+        errors = [each for each in failures.values() if DECLINED not in each.headers]
+        if response is None and not errors:
+            raise HTTPError(500, NO_PATH)
+        return response or errors[-1]
+
+    async def _in_turn(
+        self,
+        datacenter: str,
+        waiting: list[Gateway],
+        request: RemoteRequest,
+        failures: dict[Gateway, RemoteResponse],
+    ) -> RemoteResponse | None:
+        """Returns the first response that needs no retry, and adds the others to `failures`."""
         running: dict[asyncio.Task[RemoteResponse | None], Gateway] = {}
         try:
             while waiting or running:
@@ -153,16 +189,39 @@ class Forwarder(Closing):
                 await asyncio.wait(running, timeout=delay, return_when=asyncio.FIRST_COMPLETED)
                 for task in [each for each in running if each.done()]:
                     gateway, response = running.pop(task), task.result()
-                    if response is not None and not _should_retry(response, request):
+                    if response is None:
+                        continue
+                    if not should_retry(response, request):
                         self._last[datacenter] = gateway.name
                         return response
-                    failure = response or failure
+                    failures[gateway] = response
         finally:
             for task in running:
                 task.cancel()
-        if failure is None:
-            raise HTTPError(500, NO_PATH)
-        return failure
+        return None
+
+    async def faults(self) -> list[str]:
+        """Describes the faulty gateways between this agent and the other datacenters."""
+        return await self.probe_gateways()
+
+    async def probe_gateways(self) -> list[str]:
+        """Asks each gateway to which this agent sends requests for its faults."""
+        found = await asyncio.gather(*map(self._probe, self._next_hops()))
+        return sorted({text for texts in found for text in texts})
+
+    def _next_hops(self) -> Iterable[Gateway]:
+        return self._gateways(self.datacenter)
+
+    async def _probe(self, gateway: Gateway) -> list[str]:
+        request = RemoteRequest(URL(FAULTS_PATH), seconds=QUERY_TIMEOUT / 2)
+        response = await self._try_gateway(gateway, request)
+        if response is None:
+            return [f"the gateway {gateway.name} at {gateway.address} does not answer"]
+        with suppress(ValueError, LookupError, TypeError):  # an older release lacks the path
+            found = json.loads(response.body)
+            own = [f"the gateway {gateway.name} {found['Own']}"] if found["Own"] else []
+            return [*own, *map(str, found["Behind"])]
+        return []
 
     async def others(self) -> list[str]:
         """Like `datacenters`, but without the local one, and empty on failure."""
@@ -202,7 +261,7 @@ class Forwarder(Closing):
     async def close(self) -> None:
         """Closes all connections, aborting the requests in flight."""
         await self.nearest.close()
-        await cancel_and_wait(self._failure_watcher)
+        await cancel_and_wait(self._failure_watcher, self._rechecking)
         for session in self._sessions.values():
             await session.close()
 
@@ -215,6 +274,19 @@ class Forwarder(Closing):
             return gateway.name != last, self._distance(gateway.name), rng.random()
 
         return sorted(self._gateways(datacenter), key=order)
+
+    def _responds(self, gateway: Gateway) -> bool:
+        return not (gateway.silent or gateway.name in self._unresponsive or self.node.isolated)
+
+    async def _recheck(self) -> None:
+        """Notices when an unresponsive gateway is back, since requests avoid that gateway."""
+        request = RemoteRequest(URL("/"), seconds=CONNECT_TIMEOUT)  # any status will do
+        with suppress(gossip.StateError):  # the node was closed
+            while self._unresponsive:
+                await asyncio.sleep(RECHECK_SECONDS)
+                due = [each for each in self._next_hops() if each.name in self._unresponsive]
+                self._unresponsive = {each.name for each in due}
+                await asyncio.gather(*(self._try_gateway(each, request) for each in due))
 
     def _distance(self, name: str) -> float:
         distance = self.node.distance(name)
@@ -234,6 +306,8 @@ class Forwarder(Closing):
             if gateway.name not in self._unresponsive:  # log once, not for every request
                 _log.warning("%s: %s", why, str(error) or "it took too long")
                 self._unresponsive.add(gateway.name)
+            if self._rechecking is None or self._rechecking.done():
+                self._rechecking = spawn(self._recheck())
             if request.method != "GET" and not isinstance(error, _NOT_SENT):
                 text = f"{why}: it may or may not have carried out the request"
                 raise HTTPError(500, text) from None
@@ -254,7 +328,8 @@ class Forwarder(Closing):
             encoded=True,
         )
         session = self._session(is_write=request.method != "GET")
-        async with session.request(request.method, url, data=request.body or None) as reply:
+        body, headers = request.body or None, {IF_HEALTHY: "1"} if request.if_healthy else None
+        async with session.request(request.method, url, data=body, headers=headers) as reply:
             return RemoteResponse(reply.status, reply.headers, await reply.read())
 
     def _session(self, *, is_write: bool) -> aiohttp.ClientSession:
@@ -281,107 +356,7 @@ class Forwarder(Closing):
                     limit.reschedule(0.0)
 
 
-def _should_retry(response: RemoteResponse, request: RemoteRequest) -> bool:
+def should_retry(response: RemoteResponse, request: RemoteRequest) -> bool:
     """Returns whether to retry at another gateway: this one may be starting or isolated."""
     repeatable = request.method == "GET" or response.body.startswith(NO_PATH.encode())
     return response.status == 500 and repeatable
-
-
-class WanForwarder(Forwarder):
-    """The forwarder of a gateway. Its node is in the WAN pool, where each gateway advertises its
-    port in a tag."""
-
-    purpose = "wan"
-    _order: Sequence[str] = ()
-
-    def _gateways(self, datacenter: str) -> Iterable[Gateway]:
-        for member in self.node.alive():
-            port = parse_port(member.tags.get(GATEWAY, ""))
-            if port and datacenter_of(member).lower() == datacenter.lower():
-                yield Gateway(member.name, gossip.Address(member.address.host, port))
-
-    async def datacenters(self) -> list[str]:
-        """Returns the names of all reachable datacenters, nearest first."""
-        found: dict[str, float] = {}
-        for member in self.node.alive():
-            if member.tags.get(GATEWAY):
-                name, distance = datacenter_of(member), self._distance(member.name)
-                found[name] = min(distance, found.get(name, distance))
-        found.pop(self.datacenter, None)
-        self._order = stable_order(found, self._order)
-        return [self.datacenter, *self._order]
-
-    async def known(self) -> list[str]:
-        config = self.node.config
-        if not self.node.joined and {*as_list(config.seeds)} - {str(config.bind_address)}:
-            raise HTTPError(500, NO_PATH)  # no seed has answered yet
-        # A restarting gateway leaves, and has no port for a moment after it has joined again.
-        changed = {datacenter_of(x) for x in self.node.members() if is_recent(x.since)}
-        return [*dict.fromkeys([*await self.datacenters(), *sorted(self.failed() | changed)])]
-
-    def failed(self) -> set[str]:
-        return {datacenter_of(x) for x in self.node.members() if x.status is gossip.Status.FAILED}
-
-
-class LanForwarder(Forwarder):
-    """The forwarder of an ordinary agent, which uses the gateways of its own pool."""
-
-    purpose, timeout_multiplier = "lan", 3
-    _had_gateway = False
-
-    def _gateways(self, datacenter: str) -> Iterable[Gateway]:
-        for record in self.node.state.find(GATEWAY):
-            member = self.node.member(record.owner)
-            port = parse_port(record.value.decode("ascii", "replace"))
-            if port and member is not None and record.status is gossip.Status.ALIVE:
-                yield Gateway(member.name, gossip.Address(member.address.host, port))
-
-    async def datacenters(self) -> list[str]:
-        """Returns the names of all reachable datacenters, nearest first."""
-        target = URL("/v1/catalog/datacenters").with_query(dc=self.datacenter)
-        try:
-            response = await self.forward(self.datacenter, RemoteRequest(target))
-        except HTTPError:
-            return [self.datacenter]
-        found: list[str] = (
-            json.loads(response.body) if response.status == 200 else [self.datacenter]
-        )
-        return found
-
-    async def known(self) -> list[str]:
-        if not (self._had_gateway or self._last or self.node.state.find(GATEWAY)):
-            return [self.datacenter]
-        found: list[str] | None = await self.get(self.datacenter, "catalog/datacenters?failed")
-        if found is None:
-            raise HTTPError(500, NO_PATH)
-        return found
-
-    async def wait_for_gateway(self) -> None:
-        with suppress(gossip.StateError):  # the node was closed
-            async for _ in self.node.state.watch(GATEWAY):
-                if self.node.state.find(GATEWAY):
-                    self._had_gateway = True
-                    return
-
-
-def stable_order(distances: Mapping[str, float], before: Sequence[str]) -> list[str]:
-    """Sorts datacenters by distance. Those that are about equally near keep their order, because
-    distances are estimates that vary, and failover would flap with them."""
-    remaining = [name for name in before if name in distances]
-    remaining += sorted(distances.keys() - {*before})
-    order = []
-    while remaining:
-        order.append(nearest(remaining, distances.get)[0])
-        remaining.remove(order[-1])
-    return order
-
-
-def datacenter_of(member: gossip.Member) -> str:
-    """Returns a gateway's datacenter, which is the last label of its name."""
-    return member.name.rpartition(".")[2]
-
-
-def parse_port(text: str) -> int:
-    """Parses a port number. Returns 0 if it is invalid."""
-    is_number = text.isascii() and text.isdigit() and len(text) <= 5
-    return int(text) if is_number and int(text) <= 65535 else 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from base64 import urlsafe_b64decode
 from collections.abc import AsyncIterator
@@ -12,15 +13,27 @@ from typing import Protocol, Self
 from aiohttp import web
 
 import gossip
+from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._tls.pool_tls import PoolSSLContext, pool_server_context
 from gossip._util.closing_mixin import Starting
+from gossip.catalog.readiness import PoolData
 from gossip.catalog.records import GATEWAY
 from gossip.servers.http.auth import NO_SERVICES, is_unprivileged
 from gossip.servers.http.connections import Listener
 from gossip.servers.http.dispatch import path_of
 from gossip.servers.http.params import HTTPError
 from gossip.servers.http.server import Server
-from gossip.servers.http.wan.forwarder import FORWARDABLE, NO_PATH, Forwarder, WanForwarder
+from gossip.servers.http.wan.faults import (
+    DECLINED,
+    FAULTS_PATH,
+    IF_HEALTHY,
+    PARTIAL,
+    TOTAL,
+    Fault,
+    FaultMonitor,
+)
+from gossip.servers.http.wan.forwarder import FORWARDABLE, NO_PATH
+from gossip.servers.http.wan.hops import WanForwarder
 
 
 class Resolver(Protocol):
@@ -31,6 +44,12 @@ class Resolver(Protocol):
 
 SERVER_FAILURE = 2
 """The DNS response code SERVFAIL, after which another gateway is tried."""
+
+_POOL_FAULTS = {
+    PoolData.STARTING: Fault("has not joined its own pool", TOTAL),
+    PoolData.NOT_SYNCED: Fault("has never synced with its own pool", TOTAL),
+    PoolData.CUT_OFF: Fault("reaches no other machine of its own pool", PARTIAL),
+}
 
 _log = logging.getLogger("gossip")
 
@@ -45,7 +64,7 @@ class GatewayServer(Starting):
         bind: gossip.Address,
         trust: PoolSSLContext | None,
         datacenter: str,
-        forwarder: Forwarder | None = None,
+        forwarder: WanForwarder | None = None,
     ) -> None:
         """trust: the TLS context; None for a pool without a key, which must be on loopback.
         forwarder: forwards to other datacenters; without it, only the local datacenter is served.
@@ -57,6 +76,9 @@ class GatewayServer(Starting):
         self._trust = trust
         self._datacenter = datacenter
         self._forwarder = forwarder
+        self._readiness = server.services._readiness
+        self._monitor = FaultMonitor(self._fault)
+        self._monitoring: asyncio.Task[None] | None = None
 
     @property
     def port(self) -> int:
@@ -67,10 +89,12 @@ class GatewayServer(Starting):
     async def start(self) -> Self:
         """Opens the socket. `async with` does this for you. Raises BindError."""
         self._listener = await Listener.open(self._handle, "the gateway", self._bind, self._trust)
+        self._monitoring = spawn(self._monitor.run())
         return self
 
     async def close(self) -> None:
         """Closes all connections."""
+        await cancel_and_wait(self._monitoring)
         if self._listener is not None:
             await self._listener.close()
 
@@ -79,6 +103,34 @@ class GatewayServer(Starting):
         reason = self._denial_reason(request, path)
         if reason is not None:
             return web.Response(status=403, text=f"{reason}\n")
+        if path == FAULTS_PATH:
+            return await self._list_faults()
+        if IF_HEALTHY not in request.headers:
+            return await self._serve(request, path)
+        datacenter = request.query.get("dc", "")
+        if (fault := self._fault(datacenter)) is None:
+            if request.method != "GET":  # a write that has begun must not be declined
+                return await self._serve(request, path)
+            async with self._monitor.while_healthy(datacenter):
+                return await self._serve(request, path)
+        headers = {DECLINED: fault.extent if fault else PARTIAL}
+        return web.Response(status=500, text=f"{NO_PATH}\n", headers=headers)
+
+    def _fault(self, datacenter: str) -> Fault | None:
+        """Returns the fault of the network on the other side of this server."""
+        try:
+            if self._forwarder is not None:
+                return self._forwarder.fault(datacenter)
+            return _POOL_FAULTS.get(self._readiness.state())
+        except gossip.StateError:
+            return Fault("is stopping", TOTAL)
+
+    async def _list_faults(self) -> web.Response:
+        behind = [] if self._forwarder is None else await self._forwarder.probe_gateways()
+        fault = self._fault(self._datacenter)
+        return web.json_response({"Own": fault.text if fault else "", "Behind": behind})
+
+    async def _serve(self, request: web.BaseRequest, path: str) -> web.StreamResponse:
         if path == "/dns":
             return await self._handle_dns(request)
         is_local = request.query.get("dc", "").lower() == self._datacenter.lower()
@@ -123,11 +175,15 @@ class GatewayServer(Starting):
 
 @asynccontextmanager
 async def run_gateway(
-    lan_node: gossip.Node, server: Server, resolver: Resolver, forwarder: WanForwarder
+    lan_node: gossip.Node,
+    server: Server,
+    resolver: Resolver,
+    forwarder: WanForwarder,
+    local_port: int,
 ) -> AsyncIterator[None]:
     """Runs both servers of a gateway, and its node in the WAN pool, during the block.
 
-    Raises BindError.
+    local_port: the port for the agents of its own pool. Raises BindError.
     """
     wan_node, datacenter = forwarder.node, forwarder.datacenter
     host, port = wan_node.config.bind_address
@@ -143,7 +199,7 @@ async def run_gateway(
         _log.info(text, wan_node.name, wan_node.address.port, outer.port)
 
         at, trust = (
-            gossip.Address(lan_node.config.bind_address.host, 0),
+            gossip.Address(lan_node.config.bind_address.host, local_port),
             pool_server_context(lan_node.keyring, "lan"),
         )
         if trust is None and not ip_address(at.host).is_loopback:

@@ -19,7 +19,8 @@ from gossip._tls.spiffe import service_name_error
 from gossip.catalog.intention_store import sign_text, verify_signature
 from gossip.servers.http.handler_types import HandlerContext, Request
 from gossip.servers.http.params import HTTPError
-from gossip.servers.http.wan.forwarder import NO_PATH, Forwarder, RemoteRequest, WanForwarder
+from gossip.servers.http.wan.forwarder import NO_PATH, Forwarder, RemoteRequest
+from gossip.servers.http.wan.hops import WanForwarder
 
 POLL_INTERVAL = 1.0
 """Seconds between polls. It is short because a new root must reach the gateways and agents of other
@@ -52,11 +53,13 @@ async def poll_roots(calls: ConnectManager, forwarder: Forwarder) -> None:
         fetched: Roots = {}
         with suppress(*_FETCH_ERRORS):
             if isinstance(forwarder, WanForwarder):
-                names = _first_spellings(calls, await forwarder.datacenters(), spellings)
+                names = _first_spellings(calls, forwarder.in_wan_pool(), spellings)
                 for each in await asyncio.gather(
                     *(_fetch_from_datacenter(forwarder, name) for name in names)
                 ):
                     fetched |= each
+                if forwarder.fault(forwarder.datacenter):
+                    fetched = await _fetch_from_gateway(calls, forwarder.siblings) | fetched
             else:
                 fetched = await _fetch_from_gateway(calls, forwarder)
         now = time.monotonic()
@@ -95,7 +98,9 @@ async def _fetch_from_datacenter(forwarder: WanForwarder, name: str) -> Roots:
 
     request = RemoteRequest(URL("/v1/connect/ca/roots").with_query(dc=name), seconds=FETCH_TIMEOUT)
     with suppress(*_FETCH_ERRORS):
-        fetched = json.loads((await forwarder.forward(name, request)).body)["Roots"][:ROOTS_MAX]
+        fetched = json.loads((await forwarder.forward_directly(name, request)).body)["Roots"][
+            :ROOTS_MAX
+        ]
         found = (load_constrained_root(each["RootCert"], name) for each in fetched)
         return {name.lower(): [to_pem(each) for each in found if each is not None]}
     return {}

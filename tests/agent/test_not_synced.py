@@ -1,0 +1,223 @@
+"""A member that has never had the data of its pool. Each loopback address is a machine."""
+
+import asyncio
+import sqlite3
+from contextlib import AsyncExitStack, asynccontextmanager, closing
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+import gossip
+from gossip._io.seed_resolver import SeedError
+from gossip._tls.spiffe import ServiceName
+from gossip.agent.component import Context
+from gossip.agent.component_list import INNER_COMPONENTS, build, running
+from gossip.agent.settings import AgentConfig
+from gossip.catalog import Intentions, readiness
+from gossip.catalog.readiness import PoolData
+from gossip.mesh import Mesh
+from tests.support.catalog_nodes import node, services
+from tests.support.mesh_pool import KEY, program, proxy, rule
+from tests.support.nodes import own_loopback, serf_node
+from tests.support.waiting import until
+from tests.support.wan_agents import LOOPBACK, Agent
+
+pytestmark = pytest.mark.sockets
+
+SEED, HERE = f"{own_loopback(1)}:7946", own_loopback(2)
+NEW = {"bind": f"{HERE}:0", "seeds": [SEED], "key": KEY, "retry_join": 0.05}
+CHECK = "connect/intentions/check?source=web&destination=db"
+
+
+@pytest.fixture(autouse=True)
+def machines(monkeypatch):
+    monkeypatch.setattr(readiness, "is_loopback", lambda _: False)
+    monkeypatch.setattr(readiness, "ALONE_SECONDS", 0.0)
+    monkeypatch.setattr(readiness, "SYNC_SECONDS", 0.05)
+    monkeypatch.setattr(readiness, "RESOLVE_SECONDS", 0.01)
+
+
+def seed():
+    return node("seed", bind=SEED, key=KEY)
+
+
+@asynccontextmanager
+async def agent(given=None, **fields):
+    given = {"http": LOOPBACK} | (given or {})
+    async with node("new", **NEW | fields) as member:
+        context = Context(member, AgentConfig(**given), given=given)
+        async with running(build(INNER_COMPONENTS, context)):
+            yield Agent(context)
+
+
+@asynccontextmanager
+async def worker(name, *local):
+    async with services(name, **NEW) as found:
+        for each in local:
+            await found.node.join(str(each.address))
+        async with Mesh(found, "db") as mesh:
+            yield mesh
+
+
+def refusal(endpoint, caller="web"):
+    names = ServiceName(caller, "dc1"), ServiceName("db", "dc1")
+    return endpoint.authorizer.rules.denial_reason(*names)
+
+
+async def answers(at):
+    """The status of a missing key, and whether a call without a rule is allowed."""
+    return (await at.ask("kv/missing")).status, (await at.ask(CHECK)).json["Allowed"]
+
+
+async def test_nothing_is_reported_as_absent_before_a_sync_even_with_an_empty_pool(caplog):
+    paths = (
+        *("kv/x", "kv/?keys", "kv/x?recurse", "kv/x?index=1&wait=1ms", "health/service/x"),
+        *("health/connect/x", "health/node/x", "catalog/services", "catalog/node/x"),
+        *("catalog/node-services/x", "connect/intentions", "connect/intentions/some-id"),
+        *("config/service-intentions/x", "gossip/services", "gossip/kv-get?key=x"),
+    )
+    async with agent() as new:
+        for path in paths:
+            reply = await new.ask(path)
+            assert (reply.status, SEED in reply.text) == (500, True), (path, reply.text)
+        assert (await new.ask("kv/x")).headers["x-consul-knownleader"] == "false"
+        assert "list it among its own seeds" in (await new.ask("gossip/doctor")).text
+        await until(lambda: "list it among its own seeds" in caplog.text)
+        denied = await new.ask(CHECK)
+        assert denied.json == {"Allowed": False}
+        changed = asyncio.create_task(new.ask(f"{CHECK}&index={denied.index}"))
+        async with seed():
+            assert (await changed).json == {"Allowed": True}
+            assert {(await new.ask(path)).status for path in paths} == {200, 404}
+            assert "not synced" not in (await new.ask("gossip/doctor")).text
+
+
+async def test_what_the_agent_has_is_served_without_a_known_leader():
+    async with agent() as new:
+        await new.ask("agent/service/register", {"Name": "web"})
+        await new.ask("kv/list", b"[]")
+        assert (await new.ask("/ready")).status == 200
+        assert (await new.ask("agent/checks")).json == {}
+        for path in "health/service/web", "kv/list?raw":
+            reply = await new.ask(path)
+            assert (reply.status, reply.headers["x-consul-knownleader"]) == (200, "false")
+        async with seed():
+            await until(lambda: not new.context.not_synced())
+            assert (await new.ask("kv/list?raw")).headers["x-consul-knownleader"] == "true"
+
+
+async def test_an_explicit_default_of_allow_applies():
+    async with agent({"default_intention": "allow"}) as new:
+        assert await answers(new) == (500, True)
+
+
+@pytest.mark.parametrize(("leader", "status"), [("", 500), ("other", 404)])
+async def test_only_a_raft_group_with_a_leader_reports_a_missing_key(leader, status):
+    async with agent() as new:
+        keys = SimpleNamespace(read=AsyncMock(return_value=([], 1)))
+        new.context.group = SimpleNamespace(kv=keys, status=SimpleNamespace(leader=leader))
+        assert (await new.ask("kv/x?stale")).status == status
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [[], [SEED, f"{HERE}:7946"], [SEED, f"{HERE}:7947"], [SEED, lambda: [SEED]]],
+    ids=["none", "itself", "its machine", "a function"],
+)
+async def test_a_member_that_may_be_the_first_answers_as_a_pool(seeds):
+    async with agent(seeds=seeds, bind=f"{HERE}:7946") as first:
+        assert await answers(first) == (404, True)
+
+
+async def test_a_name_counts_from_the_time_at_which_it_resolves(monkeypatch):
+    resolve = AsyncMock(side_effect=SeedError("no such name"))
+    resolve.return_value = [gossip.Address.parse(SEED)]
+    monkeypatch.setattr(readiness, "resolve", resolve)
+    async with agent() as new:
+        assert await answers(new) == (404, True)
+        resolve.side_effect = None
+        await until(new.context.not_synced)
+        resolve.side_effect, calls = SeedError("no name server"), resolve.call_count
+        await until(lambda: resolve.call_count > calls)
+        assert await answers(new) == (500, False)
+
+
+async def test_a_seed_without_records_is_an_empty_pool():
+    async with serf_node("seed", bind=SEED, key=KEY), agent() as new:
+        assert await answers(new) == (404, True)
+
+
+async def test_a_state_file_counts_only_after_a_sync(tmp_path):
+    file = tmp_path / "shared.db"
+    for _ in range(2):
+        async with agent(state_path=file) as new:
+            assert await answers(new) == (500, False)
+    async with seed(), agent(state_path=file) as new:
+        assert await answers(new) == (404, True)
+    for _ in range(2):
+        async with agent(state_path=file) as new:
+            assert await answers(new) == (404, True)
+            assert new.context.catalog._readiness.state() is PoolData.CUT_OFF
+
+
+@pytest.mark.parametrize("change", ["PRAGMA user_version = 0", "UPDATE written SET at = at - 1"])
+async def test_a_state_file_counts_if_an_older_release_made_it_or_wrote_last(tmp_path, change):
+    async with agent(state_path=tmp_path / "db"):
+        pass
+    with closing(sqlite3.connect(tmp_path / "db")) as file, file:
+        file.execute(change)
+    async with agent(state_path=tmp_path / "db") as new:
+        assert await answers(new) == (404, True)
+
+
+async def test_new_workers_of_one_machine_refuse_until_they_have_the_rules():
+    async with worker("one") as one, worker("two", one.services.node) as two:
+        assert two.services.ready
+        assert SEED in refusal(two._endpoint)
+
+        def has_default():
+            two._local_credentials.refresh()
+            assert refusal(two._endpoint, "evil")
+            return not refusal(two._endpoint)
+
+        async with node("far", bind=f"{own_loopback()}:0", key=KEY) as far:
+            Intentions(far).set("evil", "db", allowed=False)
+            await asyncio.gather(
+                far.join(str(one.services.node.address)), until(has_default, every=0)
+            )
+
+
+async def test_a_worker_takes_the_sync_of_its_predecessor_while_the_seed_is_away():
+    async with AsyncExitStack() as stack:
+        async with seed() as far:
+            Intentions(far).set("evil", "db", allowed=False)
+            last = await stack.enter_async_context(node("old", **NEW))
+        for name in "second", "third":
+            new = await stack.enter_async_context(worker(name, last))
+            await until(lambda new=new: not refusal(new._endpoint))
+            assert "deny evil" in refusal(new._endpoint, "evil")
+            await last.leave()
+            last = new.services.node
+
+
+async def test_a_new_proxy_starts_and_allows_only_what_a_known_rule_allows():
+    async with agent() as new, program() as local, proxy(new, "db", "cache", local=local) as db:
+        await rule(new, "allow")
+        await until(lambda: not refusal(db.endpoint))
+        assert SEED in refusal(db.endpoint, "other")
+        async with seed():
+            await until(lambda: not refusal(db.endpoint, "other"))
+
+
+async def test_a_running_proxy_keeps_its_rules_when_its_agent_loses_them():
+    http = {"http": f"{HERE}:8500"}
+    async with AsyncExitStack() as stack, program() as local:
+        async with seed(), agent(http) as first:
+            await rule(first, "deny", "evil")
+            db = await stack.enter_async_context(proxy(first, "db", local=local))
+        async with agent(http) as second:
+            await rule(second, "deny", "worse")
+            await until(lambda: "deny worse" in refusal(db.endpoint, "worse"))
+            assert refusal(db.endpoint, "evil")
+            assert not refusal(db.endpoint)

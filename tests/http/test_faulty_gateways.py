@@ -1,0 +1,153 @@
+"""One working gateway is enough, while another lacks one of its two networks."""
+
+import asyncio
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import dns.message
+import pytest
+
+import gossip
+from gossip.catalog.readiness import PoolData, Readiness
+from gossip.catalog.records import GATEWAY
+from gossip.servers.http.wan import faults, forwarder, roots
+from tests.support.catalog_nodes import SECONDS_MAX
+from tests.support.waiting import until
+from tests.support.wan_agents import LOOPBACK, agent, patience  # noqa: F401
+
+pytestmark = pytest.mark.sockets
+
+
+@pytest.fixture(autouse=True)
+def times(monkeypatch):
+    monkeypatch.setattr(faults, "CHECK_SECONDS", 0.01)
+    monkeypatch.setattr(roots, "POLL_INTERVAL", 0.05)
+    for name in "QUERY_TIMEOUT", "HEDGE_SECONDS":
+        monkeypatch.setattr(forwarder, name, SECONDS_MAX)
+
+
+def gateway(name, *seeds, joins=None, key=None, **settings):
+    wan_join = [str(joins.context.forwarder.node.address)] if joins else []
+    return agent(name, *seeds, key=key, wan=LOOPBACK, wan_join=wan_join, **settings)
+
+
+def set_state(at, state):
+    at.context.catalog._readiness.state = lambda: state
+
+
+async def named_by_doctor(at):
+    findings = (await at.ask("gossip/doctor")).json["findings"]
+    return [each["text"] for each in findings if each["code"] == "wan-gateway"]
+
+
+@asynccontextmanager
+async def two_remote_gateways():
+    """They share no data, and the first has answered last."""
+    async with (
+        gateway("here") as here,
+        agent("web", here.node, key=None) as web,
+        gateway("one", joins=here, datacenter="dc2") as one,
+        gateway("two", joins=here, datacenter="dc2") as two,
+    ):
+        await until(lambda: len(here.context.forwarder._ordered("dc2")) == 2)
+        here.context.forwarder._last["dc2"] = "one.dc2"
+        for each in one, two:
+            await each.ask("kv/name", each.node.name.encode())
+        yield web, one, two
+
+
+@pytest.mark.parametrize("kind", ["read", "write", "dns"])
+async def test_a_gateway_without_its_pool_is_passed_over(kind):
+    async with two_remote_gateways() as (web, one, two):
+        set_state(one, PoolData.CUT_OFF)
+        if kind == "read":
+            assert (await web.ask("kv/name?raw&dc=dc2")).text == "two"
+        elif kind == "write":
+            assert (await web.ask("kv/x?dc=dc2", b"1")).json is True
+            assert [(await each.ask("kv/x")).status for each in (one, two)] == [404, 200]
+        else:
+            query = dns.message.make_query("two.node.dc2.consul", "A").to_wire()
+            response = await web.context.forwarder.resolve("dc2", query, True)
+            assert dns.message.from_wire(response).answer
+
+
+async def test_a_blocking_query_moves_on_and_doctor_names_the_gateway():
+    async with two_remote_gateways() as (web, one, two):
+        assert await named_by_doctor(web) == []
+        index = (await web.ask("kv/name?dc=dc2")).index
+        waiting = asyncio.create_task(web.ask(f"kv/name?raw&dc=dc2&index={index}"))
+        await until(lambda: one.context.servers["http"].api._waits)
+        await two.ask("kv/name", b"new")
+        set_state(one, PoolData.CUT_OFF)
+        assert (await waiting).text == "new"
+        text = "the gateway one.dc2 reaches no other machine of its own pool"
+        assert await named_by_doctor(web) == [text]
+
+
+async def test_if_all_are_faulty_the_one_with_data_serves():
+    async with two_remote_gateways() as (web, one, two):
+        set_state(one, PoolData.NOT_SYNCED)
+        set_state(two, PoolData.CUT_OFF)
+        assert (await web.ask("kv/x?dc=dc2", b"1")).json is True
+        assert [(await each.ask("kv/x")).status for each in (one, two)] == [404, 200]
+
+
+async def test_a_gateway_whose_requests_fail_uses_its_sibling_until_a_probe_succeeds(monkeypatch):
+    monkeypatch.setattr(forwarder, "RECHECK_SECONDS", 0.01)
+    async with (
+        gateway("far", datacenter="dc2") as far,
+        gateway("good", joins=far) as good,
+        gateway("broken", good.node, joins=far) as broken,
+    ):
+        way = broken.context.forwarder
+        way._send = AsyncMock(side_effect=TimeoutError)
+        assert "may or may not" in (await broken.ask("kv/x?dc=dc2", b"1")).text
+        assert (await broken.ask("kv/x?dc=dc2")).status == 404
+        assert await named_by_doctor(broken) == ["the gateway broken reaches no other datacenter"]
+        del way._send
+        await until(lambda: way.fault("dc2") is None)
+
+
+async def test_a_gateway_without_the_wan_hides_no_datacenter_even_from_its_own_clients():
+    key = gossip.generate_key()
+    async with (
+        gateway("far", key=gossip.generate_key(), datacenter="dc2") as far,
+        gateway("broken", key=key) as broken,
+        agent("web", broken.node, key=key) as web,
+    ):
+        assert (await web.ask("catalog/datacenters")).json == ["dc1"]
+        assert await named_by_doctor(web) == []
+        async with gateway("good", web.node, joins=far, key=key):
+            for each in web, broken:
+                await until(lambda each=each: len(each.node.state.find(GATEWAY)) == 2)
+                assert (await each.ask("catalog/datacenters")).json == ["dc1", "dc2"]
+                assert (await each.ask("kv/x?dc=dc2", b"1")).json is True
+                await until(each.context.calls.certificates.wait_remote_roots)
+                text = "the gateway broken reaches no other datacenter"
+                assert await named_by_doctor(each) == [text]
+
+
+@pytest.mark.parametrize(
+    ("statuses", "state"),
+    [
+        ("failed failed", PoolData.CUT_OFF),
+        ("failed failed alive", PoolData.CURRENT),
+        ("failed", PoolData.CURRENT),
+        ("left left", PoolData.CURRENT),
+    ],
+)
+def test_a_worker_on_the_same_machine_does_not_hide_a_cut(statuses, state):
+    here, there = gossip.Address("10.0.0.1", 1), gossip.Address("10.0.0.2", 1)
+    members = [gossip.Member("worker", here, b"", gossip.Status.ALIVE)]
+    members += [gossip.Member("far", there, b"", gossip.Status(x)) for x in statuses.split()]
+    node = SimpleNamespace(
+        config=gossip.NodeConfig(),
+        address=here,
+        joined=True,
+        isolated=False,
+        members=members.copy,
+        state=SimpleNamespace(ready=True),
+        _retry_join=SimpleNamespace(may_miss_pool=bool),
+    )
+    assert Readiness(node).state() is state

@@ -105,6 +105,9 @@ class Feature(Generic[D]):
         """Called after the block of `App.run`, to finish work and hand over state. It is cancelled
         after `drain_timeout`, and skipped if the node is already closed."""
 
+    def before_drain_timeout(self) -> None:
+        """Called if the app still drains shortly before `drain_timeout` ends."""
+
     def close(self) -> None:
         """Called last, to release resources. By then the app's tasks are cancelled, and the
         sessions have ended without calls of `on_close`."""

@@ -137,6 +137,13 @@ class Entries:
             self.provisional.discard(each)
         self.announce(key)
 
+    def delete_provisional(self, keys: Iterable[object]) -> None:
+        for key in self.provisional.intersection(keys):
+            self.values.pop(key, None)
+            self.provisional.discard(key)
+            self.announce(key_bytes(key))
+        self._length = len(self.values)
+
     def announce(self, key: bytes) -> None:
         for listener in self.listeners:
             listener.on_entry(key)
@@ -171,6 +178,16 @@ class Entries:
             self.discarded += 1
             return None
         return value, data
+
+    def copy(self, key: bytes) -> dict[object, bytes]:
+        """Encodes the entries of a key, and leaves them in the dict."""
+        encoded = {}
+        for each in equal_keys(key):
+            if (value := self.values.get(each, _MISSING)) is _MISSING:
+                continue
+            if data := self._encode(own_key(self.values, each), value, limits.ENTRY_BYTES_MAX):
+                encoded[each] = data
+        return encoded
 
     def put_back(self, key: object, value: object, is_provisional: bool = False) -> None:
         """Undoes `take`, unless the key has a new entry in use."""

@@ -1,0 +1,152 @@
+"""The entries of tasks that have not ended shortly before `drain_timeout`."""
+
+import asyncio
+import threading
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+import gossip
+from gossip._app.entries.readers import Readers
+from tests.app.pool import Pool, on, story_test
+from tests.support.waiting import until
+
+ROOMS = [f"room{number}" for number in range(30)]
+
+
+def rooms(app, worker, *, clean_up=60.0, deletes=False, initial=(), size=0):
+    """The clean-up of a task in w0 is slow, and changes the entry before and after its wait."""
+    worker.rooms = rooms = dict.fromkeys(initial, "initial")
+    worker.started = {}
+
+    @app.function(handover=rooms, handover_type=dict[str, str], timeout=60)
+    async def use(room: str, seconds: float = 0) -> str:
+        found = rooms.setdefault(room, "open")
+        await asyncio.sleep(seconds)
+        return found
+
+    @app.task(keys=rooms)
+    async def relay(room):
+        worker.started[room] = rooms[room].strip()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            if worker.name == "w0":
+                rooms[room] = "closing".ljust(size)
+                await asyncio.sleep(clean_up)
+                rooms[room] = "closed"
+                if deletes:
+                    del rooms[room]
+
+    worker.function = use
+    worker.use = lambda *arguments: on(worker, use.at_owner(*arguments))
+
+
+async def start(world, count=2, **options):
+    """Returns the pool, its workers, and the rooms of the first worker."""
+    pool = Pool(world, partial(rooms, **options))
+    workers = await pool.add(count)
+    await asyncio.gather(*map(workers[0].use, ROOMS))
+    await asyncio.sleep(1)
+    assert workers[0].rooms
+    return pool, workers, [*workers[0].rooms]
+
+
+@pytest.mark.parametrize("size", [0, pytest.param(1_200_000, marks=pytest.mark.slow)])
+@story_test()
+async def test_a_copy_takes_effect_when_the_worker_of_a_stuck_task_ends(world, caplog, size):
+    pool, (old, new), held = await start(world, size=size)
+    stop = asyncio.create_task(pool.stop(old))
+    await asyncio.sleep(19.5)
+    call = new.use(held[0])
+    await asyncio.sleep(0.4)
+    assert not call.done()
+    assert new.started.keys().isdisjoint(held)
+    await asyncio.sleep(0.6)
+    assert call.result().strip() == "closing"
+    assert {new.started[room] for room in held} == {"closing"}
+    assert f"has copied {len(held)} entries" in caplog.text
+    assert "no member took over" not in caplog.text
+    await stop
+
+
+@pytest.mark.parametrize("clean_up", [19.0001, 19.8])
+@pytest.mark.parametrize(("deletes", "expected"), [(False, "closed"), (True, None)])
+@story_test()
+async def test_a_task_that_ends_after_the_copy_moves_its_last_change(
+    world, caplog, clean_up, deletes, expected
+):
+    pool, (old, new), held = await start(world, clean_up=clean_up, deletes=deletes)
+    await pool.stop(old)
+    await asyncio.sleep(1)
+    assert {(new.rooms.get(room), new.started.get(room)) for room in held} == {(expected, expected)}
+    assert "entries" not in caplog.text
+
+
+@story_test()
+async def test_a_copy_replaces_the_initial_entry_of_a_new_worker(world):
+    pool, [old], _ = await start(world, 1, initial=ROOMS)
+    [new] = await pool.add()
+    await pool.stop(old)
+    assert new.rooms == dict.fromkeys(ROOMS, "closing")
+
+
+@story_test()
+async def test_an_entry_is_copied_only_when_its_calls_have_ended(world, caplog):
+    pool, (old, new), held = await start(world)
+    calls = asyncio.gather(new.use(held[0], 40), new.use(held[1], 20.5), return_exceptions=True)
+    await asyncio.sleep(1)
+    await pool.stop(old)
+    await calls
+    assert {*ROOMS} - new.rooms.keys() == {held[0]}
+    assert "no member took over 1 entries" in caplog.text
+
+
+@story_test()
+async def test_a_blocked_owner_does_not_delay_the_copies_of_the_others(world):
+    pool, (old, *others), _ = await start(world, 4)
+    stop = asyncio.create_task(pool.stop(old))
+    await asyncio.sleep(18)
+    for each in others[1:]:
+        world.block_loop(each.host, 5)
+    await stop
+    await asyncio.sleep(6)
+    assert sorted(room for each in others for room in each.rooms) == sorted(ROOMS)
+
+
+@story_test()
+async def test_a_refused_copy_is_sent_again(world, monkeypatch):
+    pool, (old, new), _ = await start(world)
+    accepts_at = world.now + 19.5
+    monkeypatch.setattr(Readers, "may_receive", lambda _: world.now > accepts_at)
+    await pool.stop(old)
+    assert new.rooms.keys() == {*ROOMS}
+
+
+@pytest.mark.slow
+@pytest.mark.sockets(runs=1)
+@pytest.mark.usefixtures("gossip_isolated")
+@pytest.mark.parametrize("has_thread", [False, True])
+async def test_an_entry_is_not_copied_while_a_thread_uses_it(has_thread):
+    may_end = threading.Event()
+
+    def declare(name):
+        app, worker = gossip.App("test"), SimpleNamespace(name=name)
+        rooms(app, worker)
+
+        def read(room, stop):
+            (may_end if name == "w0" else stop).wait(60)
+
+        if has_thread:
+            app.task(keys=worker.rooms)(read)
+        return app, worker
+
+    (old_app, old), (new_app, new) = declare("w0"), declare("w1")
+    async with gossip.Node("w1") as stays, new_app.run(stays):
+        async with gossip.Node("w0", drain_timeout=4) as leaves, old_app.run(leaves):
+            await asyncio.gather(*map(old.function.at_owner, ROOMS))
+            await until(lambda: old.started.keys() == old.rooms.keys())
+        may_end.set()
+        assert old.rooms
+        assert {*ROOMS} - new.rooms.keys() == ({*old.rooms} if has_thread else set())

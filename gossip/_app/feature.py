@@ -108,6 +108,9 @@ class Feature(Generic[D]):
     def before_drain_timeout(self) -> None:
         """Called if the app still drains shortly before `drain_timeout` ends."""
 
+    def before_close(self) -> None:
+        """Called in the same callback as `close`, while the sessions can still send a message."""
+
     def close(self) -> None:
         """Called last, to release resources. By then the app's tasks are cancelled, and the
         sessions have ended without calls of `on_close`."""

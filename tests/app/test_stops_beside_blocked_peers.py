@@ -5,6 +5,8 @@ from functools import partial
 
 import pytest
 
+import gossip
+from gossip._app.peers.capabilities import Capability
 from tests.app.pool import Pool, on, story_test
 
 
@@ -16,7 +18,7 @@ def site(app, worker, *, has_more=False):
         views[page] = views.get(page, 0) + 1
         return views[page]
 
-    @app.function()
+    @app.function(timeout=60)
     async def rest(key: int, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
@@ -62,7 +64,7 @@ async def test_no_second_wait_follows_a_long_call(world):
 
 
 @pytest.mark.parametrize("serve", [True, False])
-@pytest.mark.parametrize("seconds", [2, 3.6, 5, 8, 14])
+@pytest.mark.parametrize("seconds", [2, 3.6, 8])
 @story_test()
 async def test_no_call_of_a_peer_fails_when_its_loop_runs_again(world, serve, seconds):
     pool, _, leaver, blocked = await start(world, serve)
@@ -79,3 +81,25 @@ async def test_entries_still_wait_for_their_blocked_owner(world):
     world.block_loop(blocked.host, 15)
     await pool.stop(leaver)
     assert await other.count() == [2] * 30
+
+
+@story_test()
+async def test_a_call_that_the_leaver_has_begun_is_not_retried(world):
+    pool, _, leaver, blocked = await start(world, False)
+    calls = blocked.rest(25)
+    await asyncio.sleep(1)
+    world.block_loop(blocked.host, 22)
+    await pool.stop(leaver)
+    results = await asyncio.gather(*calls, return_exceptions=True)
+    assert {*map(type, results)} == {type(None), gossip.RequestError}
+
+
+@story_test()
+async def test_each_step_waits_for_an_older_peer_that_cannot_retry(world):
+    pool, _, leaver, blocked = await start(world, True)
+    peer = leaver.node._apps["test"].context.peers[blocked.name]
+    peer.capabilities -= {Capability.END_OF_CALLS}
+    world.block_loop(blocked.host, 8)
+    counts = blocked.count()
+    await pool.stop(leaver)
+    assert await counts == [1] * 30

@@ -28,6 +28,7 @@ class Callee(Receiver):
         super().__init__(limits)
         self.has_clock = clock is not None
         self.reads_nesting = reads_nesting
+        self.has_ended = False  # the member has closed, and has begun no unanswered call
         self._measured = monotonic()
         self._offset = (clock or 0.0) - self._measured
         self.windows: dict[str, CallQueue] = {}

@@ -13,6 +13,7 @@ class Capability(StrEnum):
     COMPARE_MEMBERS = auto()  # `K.owners.compare`, `K.owners.failed`, and statuses without a list
     COMPARE_TASKS = auto()  # `task.compare`
     INCOMPLETE_KEYS = auto()  # `function.keys.incomplete`
+    END_OF_CALLS = auto()  # `function.end`
 
 
 def capabilities_of(hello: Mapping[str, object]) -> frozenset[Capability]:
@@ -22,5 +23,6 @@ def capabilities_of(hello: Mapping[str, object]) -> frozenset[Capability]:
         Capability.COMPARE_MEMBERS: "compares" in hello,
         Capability.COMPARE_TASKS: isinstance(tasks, dict) and "starts_in" in tasks,
         Capability.INCOMPLETE_KEYS: "function.scan" in hello,
+        Capability.END_OF_CALLS: "ends" in hello,
     }
     return frozenset(each for each in Capability if announced[each])

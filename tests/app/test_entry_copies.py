@@ -104,7 +104,7 @@ async def test_an_entry_is_copied_only_when_its_calls_have_ended(world, caplog):
 
 
 @story_test()
-async def test_a_blocked_owner_does_not_delay_the_copies_of_the_others(world):
+async def test_copies_reach_all_owners_while_some_are_blocked(world):
     pool, (old, *others), _ = await start(world, 4)
     stop = asyncio.create_task(pool.stop(old))
     await asyncio.sleep(18)

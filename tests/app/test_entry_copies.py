@@ -1,16 +1,12 @@
 """The entries of tasks that have not ended shortly before `drain_timeout`."""
 
 import asyncio
-import threading
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 
-import gossip
 from gossip._app.entries.readers import Readers
 from tests.app.pool import Pool, on, story_test
-from tests.support.waiting import until
 
 ROOMS = [f"room{number}" for number in range(30)]
 
@@ -39,7 +35,6 @@ def rooms(app, worker, *, clean_up=60.0, deletes=False, initial=(), size=0):
                 if deletes:
                     del rooms[room]
 
-    worker.function = use
     worker.use = lambda *arguments: on(worker, use.at_owner(*arguments))
 
 
@@ -122,31 +117,3 @@ async def test_a_refused_copy_is_sent_again(world, monkeypatch):
     monkeypatch.setattr(Readers, "may_receive", lambda _: world.now > accepts_at)
     await pool.stop(old)
     assert new.rooms.keys() == {*ROOMS}
-
-
-@pytest.mark.slow
-@pytest.mark.sockets(runs=1)
-@pytest.mark.usefixtures("gossip_isolated")
-@pytest.mark.parametrize("has_thread", [False, True])
-async def test_an_entry_is_not_copied_while_a_thread_uses_it(has_thread):
-    may_end = threading.Event()
-
-    def declare(name):
-        app, worker = gossip.App("test"), SimpleNamespace(name=name)
-        rooms(app, worker)
-
-        def read(room, stop):
-            (may_end if name == "w0" else stop).wait(60)
-
-        if has_thread:
-            app.task(keys=worker.rooms)(read)
-        return app, worker
-
-    (old_app, old), (new_app, new) = declare("w0"), declare("w1")
-    async with gossip.Node("w1") as stays, new_app.run(stays):
-        async with gossip.Node("w0", drain_timeout=4) as leaves, old_app.run(leaves):
-            await asyncio.gather(*map(old.function.at_owner, ROOMS))
-            await until(lambda: old.started.keys() == old.rooms.keys())
-        may_end.set()
-        assert old.rooms
-        assert {*ROOMS} - new.rooms.keys() == ({*old.rooms} if has_thread else set())

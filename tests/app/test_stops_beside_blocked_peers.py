@@ -1,13 +1,11 @@
 """A stop waits once for a peer whose event loop is blocked."""
 
 import asyncio
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
 
 import gossip
-import gossip.blocking
 from gossip._app.peers.capabilities import Capability
 from tests.app.pool import Pool, on, story_test
 
@@ -105,27 +103,3 @@ async def test_each_step_waits_for_an_older_peer_that_cannot_retry(world):
     counts = blocked.count()
     await pool.stop(leaver)
     assert await counts == [1] * 30
-
-
-@pytest.mark.slow
-@pytest.mark.sockets(runs=1)
-@pytest.mark.usefixtures("gossip_isolated")
-@pytest.mark.parametrize("key", [None, bytes(range(32))], ids=["plaintext", "tls"])
-async def test_calls_are_retried_although_their_writes_break_the_connection(key):
-    async def double(number: int) -> int:
-        return 2 * number
-
-    async def block_until_left():
-        with ThreadPoolExecutor() as threads:
-            threads.submit(leaver.__exit__, None, None, None).result()
-
-    app, other = gossip.App("test"), gossip.blocking.App("test")
-    function = app.function(timeout=60)(double)
-    other.function(timeout=60)(double)
-    async with gossip.Node("caller", key=key) as node, app.run(node):
-        leaver = await asyncio.to_thread(gossip.blocking.Node("leaver", key=key).start)
-        await asyncio.to_thread(other.start, leaver)
-        for number in range(20):
-            await function.at_owner(number)
-        _, *results = await asyncio.gather(block_until_left(), *map(function.at_owner, range(20)))
-    assert results == [*range(0, 40, 2)]

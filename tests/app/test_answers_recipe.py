@@ -1,0 +1,95 @@
+"""The jobs of the recipe "State that lives in one worker", in virtual time."""
+
+import asyncio
+from types import ModuleType
+from uuid import uuid4
+
+import httpx
+import pytest
+from fastapi import BackgroundTasks
+
+import gossip.sim
+from tests.app.counters import URL
+from tests.app.pool import Pool, on
+from tests.support.manual import block
+
+pytestmark = pytest.mark.slow
+story = gossip.sim.test(seeds=1)
+
+
+def declare(app, worker):
+    worker.page = ModuleType(__name__)
+    exec(block("docs/recipes/state-in-one-worker.md", "FastAPI("), vars(worker.page))
+    worker.app = worker.page.site
+
+
+def get(worker, path, seen=0):
+    async def send():
+        async with httpx.AsyncClient(transport=httpx.ASGITransport(worker.page.app)) as client:
+            headers = {"last-event-id": str(seen)}
+            return await client.get(f"http://site/answers/{path}", headers=headers)
+
+    return on(worker, send())
+
+
+async def begin(worker, prompt):
+    """Returns the ID of an answer that another worker owns, and the task of its job."""
+    while True:
+        background = BackgroundTasks()
+        id = await on(worker, worker.page.begin(prompt, background))
+        if id not in worker.page.answers:
+            return id, on(worker, background())
+
+
+@story
+async def test_a_stream_resumes_at_another_worker(world):
+    first, second = await Pool(world, declare).add(2)
+    id, _ = await begin(first, "one two\nlines")
+    assert (await get(second, id)).json() == "running"
+    rest = await get(second, f"{id}/stream", seen=1)
+    assert rest.text == 'id: 2\ndata: "TWO\\nLINES"\n\nevent: end\ndata: done\n\n'
+    assert (await get(first, f"{uuid4()}/stream")).status_code == 404
+
+
+@story
+async def test_an_error_of_the_model_fails_its_answer_at_once(world):
+    async def broken(prompt):
+        yield prompt
+        raise OSError("no memory")
+
+    first, second = await Pool(world, declare).add(2)
+    first.page.run_model = broken
+    id, job = await begin(first, "one")
+    with pytest.raises(OSError, match="no memory"):
+        await job
+    assert (await get(second, id)).json() == "failed"
+
+
+@story
+async def test_the_job_of_a_crashed_worker_fails_after_a_minute(world):
+    pool = Pool(world, declare)
+    first, second = await pool.add(2)
+    id, _ = await begin(first, "one two three")
+    await asyncio.sleep(0.3)
+    pool.kill(first)
+    await asyncio.sleep(59)
+    assert (await get(second, id)).json() == "running"
+    stream = await asyncio.wait_for(get(second, f"{id}/stream"), 2)
+    assert stream.text == 'id: 1\ndata: "ONE"\n\nevent: end\ndata: failed\n\n'
+
+
+@pytest.mark.parametrize(("store", "code"), [("", 404), (URL, 200)])
+@story
+async def test_a_crash_of_the_owner_loses_the_whole_answer_unless_it_is_stored(world, store, code):
+    def with_store(app, worker):
+        declare(app, worker)
+        worker.settings = {"store": store}
+
+    pool = Pool(world, with_store)
+    first, owner = await pool.add(2)
+    id, job = await begin(first, "one two three")
+    await asyncio.sleep(0.3)
+    pool.kill(owner)
+    await asyncio.gather(job, return_exceptions=True)
+    stream = await get(first, f"{id}/stream")
+    assert (stream.status_code, stream.text.count("id: ")) == (code, 3 if store else 0)

@@ -105,6 +105,9 @@ async def test_a_gateway_whose_requests_fail_uses_its_sibling_until_a_probe_succ
         assert "may or may not" in (await broken.ask("kv/x?dc=dc2", b"1")).text
         assert (await broken.ask("kv/x?dc=dc2")).status == 404
         assert await named_by_doctor(broken) == ["the gateway broken reaches no other datacenter"]
+        way.siblings._send = AsyncMock(side_effect=TimeoutError)
+        assert "the gateway good at" in (await broken.ask("kv/x?dc=dc2", b"1")).text
+        assert [call.args[1].method for call in way._send.call_args_list].count("PUT") == 1
         del way._send
         await until(lambda: way.fault("dc2") is None)
 

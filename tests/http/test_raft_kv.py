@@ -39,10 +39,10 @@ def test_any_operation_becomes_a_step_or_is_refused(operation: object) -> None:
 async def test_an_agent_without_a_group_keeps_no_keys_beside_one() -> None:
     async with server("a") as alone:
         assert (await ask(alone.address, "kv/a", b"1")).json is True
-        polled = "kv/a", "kv/a?index=1&wait=1ms"
-        assert [(await ask(alone.address, path)).status for path in polled] == [200, 200]
+        polled = "kv/a", "kv/a", "kv/a?index=1&wait=1ms"  # the second comes from the cache
+        assert [(await ask(alone.address, path)).status for path in polled] == [200] * 3
         await alone.services.node.set_tags({GROUP_TAG: f"1 {'a1' * 8} -"})
-        assert [(await ask(alone.address, path)).status for path in polled] == [501, 501]
+        assert [(await ask(alone.address, path)).status for path in polled] == [501] * 3
         for answer in (await ask(alone.address, "kv/a", b"2"), await ask(alone.address, "kv/b")):
             assert answer.status == 501
             assert "start this one with --raft, too" in answer.text

@@ -34,6 +34,7 @@ type greeting struct {
 	ID    string `json:"id"`
 	Name  string `json:"name"`
 	Group string `json:"group"`
+	To    string `json:"to,omitempty"` // the ID that was dialed; older engines send none
 }
 
 type network struct {
@@ -189,6 +190,11 @@ func (n *network) handshake(conn net.Conn) {
 }
 
 func (n *network) admit(theirs greeting) error {
+	// A new folder at a lost voter's address would otherwise vote in that voter's place.
+	if theirs.To != "" && theirs.To != n.bootstrapper.id {
+		return rpcErrorf("elsewhere", "%s has another folder than the server that had its address",
+			n.bootstrapper.name)
+	}
 	self := n.bootstrapper.identity().Group
 	if theirs.Kind == kindRaft {
 		if theirs.Group == "" {
@@ -236,7 +242,7 @@ func (n *network) dialPeer(kind, group string, to peer, timeout time.Duration) (
 		conn = tls.Client(conn, settings)
 	}
 	self := n.bootstrapper
-	err = writeFrame(conn, greeting{Kind: kind, ID: self.id, Name: self.name, Group: group})
+	err = writeFrame(conn, greeting{Kind: kind, ID: self.id, Name: self.name, Group: group, To: to.ID})
 	var theirs rpcError
 	if err == nil {
 		err = readFrame(conn, &theirs)

@@ -132,3 +132,19 @@ func TestStaleReadsWaitForCatchUpAfterARestart(t *testing.T) {
 		}
 	}
 }
+
+func TestAServerRefusesAConnectionThatIsMeantForAnotherFolder(t *testing.T) {
+	s, crash := alone(t, t.TempDir())
+	defer crash()
+	mustRequest(t, s, "write", command{Op: "set", Key: "a"})
+	for id, accepted := range map[string]bool{s.id: true, newID(): false} {
+		to := peer{ID: id, Address: s.network.listener.Addr().String()}
+		conn, err := s.network.dialPeer(kindRaft, s.identity().Group, to, greetingTimeout)
+		if (err == nil) != accepted {
+			t.Fatal(id, err)
+		}
+		if err == nil {
+			conn.Close()
+		}
+	}
+}

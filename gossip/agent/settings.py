@@ -319,6 +319,9 @@ class AgentConfig:
         Count(1, 9, core=False),
         "number of agents with `raft` that form the group and vote in it",
     ] = 3
+    raft_port: Annotated[
+        int, Count(0, 65535, core=False), "the TCP port of the Raft engine; 0: a free one"
+    ] = 0
     datacenter: Annotated[
         str,
         Checked(_datacenter_problem, "letters, digits, - and _"),

@@ -106,6 +106,7 @@ class RaftComponent(Component):
                 context.node,
                 directory=folder,
                 expect=config.raft_expect,
+                port=config.raft_port,
                 tag=GROUP_TAG,
                 standby=False,
             )

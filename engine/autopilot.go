@@ -2,140 +2,278 @@ package main
 
 import (
 	"context"
+	"errors"
+	"maps"
+	"net"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 )
 
-// Autopilot: the leader replaces a dead voter with a spare. The spare is added as a non-voter,
-// catches up, stays stable for a while and is promoted; then the dead voter is removed. One server
-// is replaced at a time, and the number of voters never drops below what it was.
+// Autopilot: the leader polls the other servers, and changes Raft's configuration one server at a
+// time, by the rules of membership.go.
 
 const (
 	autopilotInterval = time.Second
-	lagMax            = 100 // log entries that a spare may be behind
+	handoverInterval  = 50 * time.Millisecond  // replaces autopilotInterval during a handover
+	outsideInterval   = 30 * time.Second       // between two polls of a spare without a replica
+	outsidePollsMax   = 16                     // in one round
+	pollWait          = 250 * time.Millisecond // a later answer counts in a later round
+	lagMax            = 3 * time.Second        // by which a current replica may be behind
 )
 
 type serverHealth struct {
-	lastContact time.Time // when the engine last responded
-	stableSince time.Time // start of its current healthy, caught-up period
+	status      serverStatus // from the last answer
+	err         error        // of the last poll
+	polling     bool
+	polled      time.Time // when the last poll began
+	lastContact time.Time
+
+	// Lag is a time, because entries differ in size. The leader notes its commit index, and waits
+	// until the server has applied that index.
+	target       uint64
+	targetTime   time.Time
+	currentSince time.Time
 }
 
-func (s *server) runAutopilot(ctx context.Context, r *raft.Raft) {
-	seen := map[raft.ServerID]*serverHealth{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(autopilotInterval):
+// An autopilot lasts for one term of the leader.
+type autopilot struct {
+	s    *server
+	r    *raft.Raft
+	wake chan struct{}
+
+	mu        sync.Mutex
+	health    map[raft.ServerID]*serverHealth
+	handovers map[raft.ServerID]handover
+}
+
+func newAutopilot(s *server, r *raft.Raft) *autopilot {
+	return &autopilot{s: s, r: r, wake: make(chan struct{}, 1), health: map[raft.ServerID]*serverHealth{}}
+}
+
+func (a *autopilot) run(ctx context.Context) {
+	defer a.s.transport.throttle(false)
+	for hadOlder := false; ctx.Err() == nil; {
+		members := a.members()
+		a.pollAll(members)
+		g := a.assess(members)
+		next := g.next()
+		a.publishHandovers(g)
+		a.s.transport.throttle(next.action == "" && !g.handingOver())
+		err := a.apply(next)
+		if err != nil && a.r.State() == raft.Leader {
+			a.s.log.Warn("the members of the group cannot be changed", "error", err)
 		}
-		future := r.GetConfiguration()
-		if future.Error() != nil {
+		hasOlder := a.hasOlderReplica(g)
+		if hadOlder != hasOlder || (hasOlder && a.s.fsm.hasTombstones()) {
+			a.s.raiseIndexFloor(a.r)
+		}
+		hadOlder = hasOlder
+		switch {
+		case next.action != "" && err == nil:
+		case g.handingOver():
+			sleep(ctx, handoverInterval)
+		default:
+			select {
+			case <-ctx.Done():
+			case <-a.wake:
+			case <-time.After(autopilotInterval):
+			}
+		}
+	}
+}
+
+// members lists the servers of the configuration, and the live spares outside it.
+func (a *autopilot) members() (members []member) {
+	listed := map[raft.ServerID]bool{}
+	for _, each := range serversOf(a.r) {
+		m := member{id: each.ID, suffrage: nonVoter, leads: string(each.ID) == a.s.id}
+		if each.Suffrage == raft.Voter {
+			m.suffrage = voter
+		}
+		members, listed[m.id] = append(members, m), true
+	}
+	for _, p := range a.s.network.known() {
+		if id := raft.ServerID(p.ID); p.Alive && !listed[id] {
+			members, listed[id] = append(members, member{id: id}), true
+		}
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	maps.DeleteFunc(a.health, func(id raft.ServerID, _ *serverHealth) bool { return !listed[id] })
+	for id := range listed {
+		if a.health[id] == nil {
+			a.health[id] = &serverHealth{err: context.DeadlineExceeded, lastContact: time.Now()}
+		}
+	}
+	return members
+}
+
+// pollAll does not wait for a server whose last poll has failed.
+func (a *autopilot) pollAll(members []member) {
+	var polls sync.WaitGroup
+	a.mu.Lock()
+	oldestFirst := slices.SortedStableFunc(slices.Values(members), func(m, other member) int {
+		return a.health[m.id].polled.Compare(a.health[other.id].polled)
+	})
+	budget := outsidePollsMax
+	for _, m := range oldestFirst {
+		h, interval := a.health[m.id], outsideInterval
+		if h.err != nil || h.status.Stopping {
+			interval = autopilotInterval
+		}
+		if h.polling || (m.suffrage == outside && (budget == 0 || time.Since(h.polled) < interval)) {
 			continue
 		}
-		servers := future.Configuration().Servers
-		s.pollServers(r, servers, seen)
-		if err := s.replaceDeadVoter(r, servers, seen); err != nil {
-			s.log.Warn("a voter cannot be replaced", "error", err)
+		if m.suffrage == outside {
+			budget--
 		}
+		if h.err == nil || h.polled.IsZero() {
+			polls.Go(func() { a.poll(m, h) })
+		} else {
+			go a.poll(m, h)
+		}
+		h.polling, h.polled = true, time.Now()
+	}
+	a.mu.Unlock()
+	waitAtMost(pollWait, polls.Wait)
+}
+
+var errNoMember = errors.New("it has stopped, or is another server, or is in another group")
+
+func (a *autopilot) poll(m member, h *serverHealth) {
+	committed, group := a.r.CommitIndex(), a.s.identity().Group
+	is, err := a.s.statusByID(string(m.id), nil)
+	// An older engine accepts a connection that is meant for the former server at its address.
+	isOther := (is.ID != "" && is.ID != string(m.id)) || (peer{Group: is.group()}).inOtherGroupThan(group)
+	if err == nil && (is.Stopped || isOther) {
+		err = errNoMember
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	now := time.Now()
+	if h.polling, h.err = false, err; err == nil {
+		h.status, h.lastContact = is, now
+	}
+	if err != nil || m.suffrage == outside {
+		h.target, h.currentSince = 0, time.Time{}
+		return
+	}
+	if h.target == 0 {
+		h.target, h.targetTime = committed, now
+	}
+	reached := is.Applied >= h.target
+	if now.Sub(h.targetTime) > lagMax {
+		h.currentSince = time.Time{}
+	} else if reached && h.currentSince.IsZero() {
+		h.currentSince = now
+	}
+	if reached {
+		h.target, h.targetTime = committed, now
 	}
 }
 
-// pollServers fetches each server's applied index and updates its health.
-func (s *server) pollServers(
-	r *raft.Raft, servers []raft.Server, seen map[raft.ServerID]*serverHealth,
-) {
-	type answer struct {
-		id  raft.ServerID
-		is  serverStatus
-		err error
-	}
-	answers := make(chan answer, len(servers))
-	for _, each := range servers {
-		if seen[each.ID] == nil {
-			seen[each.ID] = &serverHealth{lastContact: time.Now()}
-		}
-		go func() {
-			a := answer{id: each.ID}
-			if string(each.ID) == s.identity().ID {
-				a.is = s.status()
-			} else {
-				a.err = s.callPeer(string(each.ID), "standing", nil, &a.is)
-			}
-			answers <- a
-		}()
-	}
-	for range servers {
-		a := <-answers
-		w := seen[a.id]
-		if a.err == nil {
-			w.lastContact = time.Now()
-		}
-		if a.err != nil || a.is.Applied+lagMax < r.LastIndex() {
-			w.stableSince = time.Time{}
-		} else if w.stableSince.IsZero() {
-			w.stableSince = time.Now()
+// assess adds the results of the polls to the members.
+func (a *autopilot) assess(members []member) membership {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range members {
+		m, h := &members[i], a.health[members[i].id]
+		p, _ := a.s.network.peer(string(m.id))
+		m.role, m.stopping, m.hasData = h.status.Role, h.status.Stopping, h.status.Group != ""
+		m.answers = h.err == nil && !h.polling
+		isSilent := h.err != nil && time.Since(h.lastContact) > a.s.replaceAfter
+		m.awaited = p.Alive && !m.answers && !isSilent && (h.err == nil || isTimeout(h.err))
+		// A voter is dead only if gossip misses it too.
+		m.dead = isSilent && !m.leads && !(p.Alive && m.suffrage == voter)
+		if !h.currentSince.IsZero() {
+			m.current = time.Since(h.currentSince)
 		}
 	}
+	return newMembership(members, a.s.expect, a.s.replaceAfter)
 }
 
-func (s *server) replaceDeadVoter(
-	r *raft.Raft, servers []raft.Server, seen map[raft.ServerID]*serverHealth,
-) error {
-	voters, dead := 0, raft.ServerID("")
-	var nonVoter raft.ServerID
-	for _, each := range servers {
-		switch {
-		case each.Suffrage != raft.Voter:
-			nonVoter = each.ID
-		default:
-			voters++
-			if s.isDead(each.ID, seen[each.ID]) {
-				dead = each.ID
-			}
-		}
-	}
-	switch {
-	case voters > s.expect && dead != "":
-		s.log.Info("removing a dead voter", "name", s.network.nameOf(string(dead)), "id", dead)
-		return r.RemoveServer(dead, 0, applyTimeout).Error()
-	case nonVoter != "" && s.isDead(nonVoter, seen[nonVoter]):
-		return r.RemoveServer(nonVoter, 0, applyTimeout).Error()
-	case nonVoter != "" && (dead != "" || voters < s.expect):
-		if w := seen[nonVoter]; w.stableSince.IsZero() || time.Since(w.stableSince) < s.replaceAfter {
-			return nil
-		}
-		s.log.Info("promoting a spare to voter", "name", s.network.nameOf(string(nonVoter)))
-		return r.AddVoter(nonVoter, raft.ServerAddress(nonVoter), 0, applyTimeout).Error()
-	case nonVoter == "" && (dead != "" || voters < s.expect):
-		if spare := s.pickSpare(servers); spare != "" {
-			s.log.Info("adding a spare as a non-voter", "name", s.network.nameOf(string(spare)))
-			delete(seen, spare)
-			return r.AddNonvoter(spare, raft.ServerAddress(spare), 0, applyTimeout).Error()
-		}
-	}
-	return nil
+func isTimeout(err error) bool {
+	cause, is := errors.AsType[net.Error](err)
+	return is && cause.Timeout()
 }
 
-// isDead requires both: gossip does not report the server alive, and its engine has not responded
-// for replaceAfter.
-func (s *server) isDead(id raft.ServerID, w *serverHealth) bool {
-	p, known := s.network.peer(string(id))
-	self := string(id) == s.identity().ID
-	return !self && !(known && p.Alive) && time.Since(w.lastContact) > s.replaceAfter
+func (a *autopilot) apply(next change) error {
+	if next.action == "" || (next.action == addReplica && a.expireStaleHealth(next.id)) {
+		return nil
+	}
+	id, address := next.id, raft.ServerAddress(next.id)
+	a.s.log.Info(string(next.action), "name", a.s.network.nameOf(string(id)))
+	switch next.action {
+	case addReplica:
+		return a.r.AddNonvoter(id, address, 0, applyTimeout).Error()
+	case promote:
+		return a.r.AddVoter(id, address, 0, applyTimeout).Error()
+	case demote:
+		return a.r.DemoteVoter(id, 0, applyTimeout).Error()
+	case remove:
+		return a.r.RemoveServer(id, 0, applyTimeout).Error()
+	}
+	return a.r.LeadershipTransferToServer(id, address).Error()
 }
 
-func (s *server) pickSpare(servers []raft.Server) raft.ServerID {
-	taken := map[string]bool{s.identity().ID: true}
-	for _, each := range servers {
-		taken[string(each.ID)] = true
+// expireStaleHealth makes the next round poll a spare whose last answer is too old to act on.
+func (a *autopilot) expireStaleHealth(id raft.ServerID) (isStale bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if isStale = time.Since(a.health[id].lastContact) > 2*autopilotInterval; isStale {
+		a.health[id].polled = time.Time{}
 	}
-	best := peer{}
-	for _, p := range s.network.known() {
-		fits := p.Alive && !taken[p.ID] && (p.Group == "" || p.Group == s.identity().Group)
-		if fits && (best.ID == "" || sortsBefore(p.Name, p.ID, best.Name, best.ID)) {
-			best = p
+	return isStale
+}
+
+func (a *autopilot) hasOlderReplica(g membership) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return g.any(func(m member) bool {
+		return m.suffrage != outside && m.role == roleOlder && a.health[m.id].status.Last > 0
+	})
+}
+
+// lastPoll returns whether a server's engine answers, and the index of its last log entry.
+func (a *autopilot) lastPoll(id raft.ServerID) (answers bool, index uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	h := a.health[id]
+	if h == nil {
+		return true, 0
+	}
+	return h.err == nil || time.Since(h.lastContact) < statusTimeout, h.status.Last
+}
+
+func (a *autopilot) publishHandovers(g membership) {
+	handovers := map[raft.ServerID]handover{}
+	for _, m := range g.members {
+		if m.suffrage != outside && m.stopping {
+			handovers[m.id] = g.handoverOf(m)
 		}
 	}
-	return raft.ServerID(best.ID)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.handovers = handovers
+}
+
+// handoverOf answers a server that is shutting down. Only a round that has seen the shutdown can
+// end the wait, because an earlier round may be about to promote that server.
+func (a *autopilot) handoverOf(id raft.ServerID) handover {
+	if !isListed(a.r, string(id)) {
+		return handoverDone
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if answer, known := a.handovers[id]; known {
+		return answer
+	}
+	select {
+	case a.wake <- struct{}{}:
+	default:
+	}
+	return handoverPending
 }

@@ -79,7 +79,7 @@ func (s *server) readPage(q query) (page, error) {
 		found.Index = s.fsm.newest
 		s.fsm.mu.Unlock()
 		s.backups.read[id] = snapshot
-		for _, open := range s.fsm.listSessions().Sessions {
+		for _, open := range s.fsm.listSessions("").Sessions {
 			if open.Created > 0 {
 				found.Sessions = append(found.Sessions, open)
 			}
@@ -186,7 +186,8 @@ func (m *fsm) restored(with page, index uint64) *fsmSnapshot {
 	defer m.mu.RUnlock()
 	next := &fsmSnapshot{fsm{
 		table: newTable(), sessions: map[string]session{}, locks: maps.Clone(m.locks),
-		clients: maps.Clone(m.clients), delays: maps.Clone(m.delays), marks: marks{index, index},
+		clients: maps.Clone(m.clients), delays: maps.Clone(m.delays), deleted: &tombstones{},
+		marks: marks{Deleted: index, Sessions: index, Floor: index, Term: m.marks.Term},
 	}}
 	for id, open := range m.sessions {
 		if open.Created == 0 {

@@ -9,7 +9,7 @@ import (
 )
 
 // Bootstrap of a new group, like Consul's bootstrap_expect. When a server sees `expect` servers and
-// sorts first among them by name, it becomes the founder and requests a pledge from each. A server
+// sorts first among them by name, it becomes the founder and requests a pledge from all. A server
 // pledges to one founder only, and persists the pledge before it responds. With all pledges the
 // founder bootstraps Raft. A group has the ID of its founder, which can bootstrap only once, so two
 // groups would require a server that pledged to both.
@@ -63,8 +63,8 @@ func (f *bootstrapper) setIdentity(to identity) error {
 func (f *bootstrapper) handlePledge(p pledgeRequest) (pledgeResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.ident.Group != "" {
-		return pledgeResponse{Given: f.ident.Group == p.Founder, Group: f.ident.Group}, nil
+	if group := f.ident.group(); group != "" {
+		return pledgeResponse{Given: group == p.Founder, Group: group}, nil
 	}
 	yields := f.ident.Word == f.ident.ID && sortsBefore(p.Name, p.Founder, f.name, f.ident.ID)
 	if f.ident.Word != "" && f.ident.Word != p.Founder && !yields {
@@ -95,10 +95,10 @@ func (f *bootstrapper) join(group string) error {
 	switch {
 	case f.ident.Group == group:
 		return nil
-	case f.ident.Group != "":
+	case f.ident.group() != "" && f.ident.group() != group:
 		return rpcErrorf("other-group", "%s is in group %s, not in %s: two groups were founded, "+
 			"empty the folders of the servers of one of them (after a recovery: of the old group)",
-			f.name, f.ident.Group, group)
+			f.name, f.ident.group(), group)
 	case f.ident.Word != "" && f.ident.Word != group && f.ident.Word != f.ident.ID:
 		return rpcErrorf("promised", "%s is pledged to another founder, %s", f.name, f.ident.Word)
 	}
@@ -121,7 +121,7 @@ func (f *bootstrapper) try(
 	f.mu.Lock()
 	ident, epoch := f.ident, f.epoch
 	f.mu.Unlock()
-	if ident.Group != "" {
+	if ident.group() != "" {
 		return "", nil
 	}
 	if ident.Word != "" && ident.Word != ident.ID {
@@ -130,7 +130,8 @@ func (f *bootstrapper) try(
 	servers := []peer{{ID: ident.ID, Name: f.name, Alive: true}}
 	for _, p := range peers {
 		if p.Alive && p.Group != "" {
-			return fmt.Sprintf("this server is a spare of the group that %s is in", p.Name), nil
+			return fmt.Sprintf("this server is a spare of the group that %s is in, and waits for its "+
+				"leader. %s", p.Name, outageAdvice), nil
 		}
 		if p.Alive {
 			servers = append(servers, p)
@@ -142,14 +143,15 @@ func (f *bootstrapper) try(
 	if len(servers) < expect {
 		return fmt.Sprintf("%d of %d servers are there: %s", len(servers), expect, joinNames(servers)), nil
 	}
-	servers = servers[:expect]
 	if servers[0].ID != ident.ID {
 		return fmt.Sprintf("waiting for %s to found the group", servers[0].Name), nil
 	}
-	return f.foundGroup(servers, client)
+	return f.foundGroup(servers, expect, client)
 }
 
-func (f *bootstrapper) foundGroup(servers []peer, client bootstrapClient) (string, error) {
+// foundGroup makes the first `expect` servers the voters. It asks the others too, because they could
+// found a second group before gossip shows them this one.
+func (f *bootstrapper) foundGroup(servers []peer, expect int, client bootstrapClient) (string, error) {
 	f.mu.Lock()
 	if f.ident.Word == "" {
 		next := f.ident
@@ -166,6 +168,7 @@ func (f *bootstrapper) foundGroup(servers []peer, client bootstrapClient) (strin
 	for _, p := range servers[1:] {
 		answer, err := client.requestPledge(p, pledgeRequest{Founder: ident.ID, Name: f.name})
 		switch {
+		case err != nil && len(ids) >= expect: // a spare that is down must not block the start
 		case err != nil:
 			return fmt.Sprintf("%s does not answer at %s: %s", p.Name, p.Address, err), nil
 		case !answer.Given && answer.Group != "":
@@ -177,11 +180,11 @@ func (f *bootstrapper) foundGroup(servers []peer, client bootstrapClient) (strin
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.epoch != epoch || f.ident.Word != f.ident.ID || f.ident.Group != "" {
+	if f.epoch != epoch || f.ident.Word != f.ident.ID || f.ident.group() != "" {
 		return "another founder has requested this server's pledge", nil
 	}
 	next := f.ident
-	next.Group, next.Members, next.Word = f.ident.ID, ids, ""
+	next.Group, next.Members, next.Word = f.ident.ID, ids[:expect], ""
 	return "", f.setIdentity(next)
 }
 

@@ -1,16 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net"
 	"os"
 	"reflect"
-	"slices"
 	"sync"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // The control connection: a Unix socket to the Python process that started this engine (the
@@ -18,9 +16,8 @@ import (
 // sends requests. The kernel closes the socket when that process exits, even after a crash.
 
 const (
-	stateInterval   = 100 * time.Millisecond
-	parentInterval  = 250 * time.Millisecond
-	shutdownTimeout = 700 * time.Millisecond
+	stateInterval  = 100 * time.Millisecond
+	parentInterval = 250 * time.Millisecond
 )
 
 type application struct {
@@ -40,6 +37,7 @@ type startRequest struct {
 	PortMin   int      `json:"port_min"` // unless 0: if Port is taken, try lower ones down to this
 	Keys      [][]byte `json:"keys"`
 	Expect    int      `json:"expect"`
+	Role      role     `json:"role"`
 	Patience  float64  `json:"patience"`
 	Parent    int      `json:"parent"`
 	Peers     []peer   `json:"peers"`
@@ -49,6 +47,7 @@ type startResponse struct {
 	ID      string `json:"id"`
 	Port    int    `json:"port"`
 	Version string `json:"version"`
+	Role    role   `json:"role"` // older engines know no roles, and neither "leave" nor "servers"
 }
 
 func serve(conn net.Conn) {
@@ -102,6 +101,11 @@ func (a *application) handle(ctx context.Context, op string, body json.RawMessag
 			return nil, err
 		}
 		return struct{}{}, s.network.poolTLS.setKeys(keys)
+	case "leave": // precedes an orderly shutdown
+		s.stopping.Store(true)
+		return struct{}{}, nil
+	case "servers":
+		return s.configuration(), nil
 	case "snapshot": // immediately, without waiting for the log to grow
 		r := s.running()
 		if r == nil {
@@ -129,21 +133,11 @@ func (a *application) request(ctx context.Context, s *server, op string, body js
 		Wait  float64 `json:"wait"`  // seconds for which a blocking query may wait for a change
 		Limit float64 `json:"limit"` // timeout of the whole request
 		Seek  float64 `json:"seek"`  // shorter timeout for finding a leader; 0: none
-		Stale bool    `json:"stale"` // whether the local replica may answer
 		Stays bool    `json:"stays"` // whether a session opened here outlives the application
 	}
 	var c command
 	if err := json.Unmarshal(body, &limits); err != nil {
 		return nil, err
-	}
-	if limits.Stale {
-		var q query
-		if err := json.Unmarshal(body, &q); err != nil {
-			return nil, err
-		}
-		if answer, known, err := s.staleRead(ctx, op, q); known {
-			return answer, err
-		}
 	}
 	if op == "write" {
 		if err := json.Unmarshal(body, &c); err != nil {
@@ -233,14 +227,15 @@ func (a *application) start(b startRequest) (any, error) {
 	s := &server{
 		bootstrapper: &bootstrapper{name: b.Name, id: ident.ID, ident: ident, save: store.saveIdentity},
 		storage:      store, fsm: newFSM(), log: log, expect: b.Expect,
-		replaceAfter: time.Duration(b.Patience * float64(time.Second)), raftStarted: make(chan struct{}),
-		started: time.Now(),
+		replaceAfter: time.Duration(b.Patience * float64(time.Second)),
+		started:      time.Now(), role: cmp.Or(b.Role, roleServer),
 	}
 	s.ctx, s.cancel = context.WithCancelCause(a.ctx)
 	s.network = &network{
 		listener: listener, poolTLS: auth, bootstrapper: s.bootstrapper, log: log,
 		handle: s.handlePeerRequest, raft: make(chan net.Conn), ctx: a.ctx,
-		peers: map[string]peer{}, conns: map[string]*rpcConn{}, mayServe: s.mayServe,
+		peers: map[string]peer{}, listed: map[string]time.Time{}, conns: map[string]*rpcConn{},
+		mayServe: s.mayServe,
 	}
 	sink.useNames(s.network.names)
 	s.network.joined = func() {
@@ -264,10 +259,10 @@ func (a *application) start(b startRequest) (any, error) {
 		s.askAtStart(r)
 	}
 	go s.network.listen()
-	go s.bootstrapLoop()
+	go s.discover()
 	go a.reportState(s, a.sendState(s.state())) // the first one precedes this response
 	go a.watchParent(b.Parent)
-	return startResponse{ident.ID, listener.Addr().(*net.TCPAddr).Port, version}, nil
+	return startResponse{ident.ID, listener.Addr().(*net.TCPAddr).Port, version, s.role}, nil
 }
 
 // watchParent stops the engine when its parent process exits, even if a forked child of that
@@ -279,20 +274,6 @@ func (a *application) watchParent(parent int) {
 	if parent != 0 {
 		a.conn.close()
 	}
-}
-
-// state is this engine's view of the group. It is sent to the application whenever it changes.
-type state struct {
-	Group   string   `json:"group"`
-	Leader  string   `json:"leader"` // the leader's name
-	Leads   bool     `json:"leads"`
-	Term    uint64   `json:"term"`
-	Voters  []string `json:"voters"`
-	Missing string   `json:"missing"`
-	Process int      `json:"process"`
-
-	Stopped   bool     `json:"stopped,omitempty"`   // then Missing says why
-	Conflicts []string `json:"conflicts,omitempty"` // with other groups in the pool
 }
 
 func (a *application) sendState(now state) state {
@@ -311,65 +292,5 @@ func (a *application) reportState(s *server, last state) {
 			return
 		case <-time.After(stateInterval):
 		}
-	}
-}
-
-func (s *server) state() state {
-	s.mu.Lock()
-	r, leads, missing, heard := s.raft, s.leaderState != nil, s.missing, s.groupState
-	s.mu.Unlock()
-	now := state{Group: s.identity().Group, Leads: leads, Voters: []string{}, Process: os.Getpid()}
-	if why := s.stopped(); why != nil {
-		now.Leads, now.Stopped, now.Missing = false, true, why.Error()
-		return now
-	}
-	now.Conflicts = s.conflicts()
-	if r == nil {
-		now.Missing, now.Leader, now.Term = missing, heard.Leader, heard.Term
-		now.Voters = append(now.Voters, heard.Voters...)
-		return now
-	}
-	now.Term = r.CurrentTerm()
-	if _, id := r.LeaderWithID(); id != "" {
-		now.Leader = s.network.nameOf(string(id))
-	}
-	if future := r.GetConfiguration(); future.Error() == nil {
-		for _, each := range future.Configuration().Servers {
-			if each.Suffrage == raft.Voter {
-				now.Voters = append(now.Voters, s.network.nameOf(string(each.ID)))
-			}
-		}
-	}
-	slices.Sort(now.Voters)
-	return now
-}
-
-// shutdown runs after the application has disconnected. It ends the application's sessions
-// immediately and transfers Raft leadership to another server.
-func (a *application) shutdown() {
-	s, err := a.running()
-	if err != nil || s.stopped() != nil {
-		return
-	}
-	ctx, end := context.WithTimeout(a.ctx, shutdownTimeout)
-	defer end()
-	var all sync.WaitGroup
-	a.mu.Lock()
-	for id := range a.sessions {
-		body, _ := json.Marshal(command{Op: "end", Session: id})
-		all.Go(func() { s.request(ctx, "write", body, 0, 0) })
-	}
-	a.mu.Unlock()
-	finished := make(chan struct{})
-	go func() {
-		all.Wait()
-		if r := s.running(); r != nil && r.State() == raft.Leader {
-			r.LeadershipTransfer().Error()
-		}
-		close(finished)
-	}()
-	select {
-	case <-finished:
-	case <-ctx.Done():
 	}
 }

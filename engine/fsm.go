@@ -47,6 +47,8 @@ type command struct {
 	Fence  uint64 `json:"fence,omitempty"` // fencing token of the lead that the write requires
 
 	Steps []step `json:"steps,omitempty"` // of a transaction
+
+	Floor *uint64 `json:"floor,omitempty"` // see tombstones.go
 }
 
 type result struct {
@@ -86,6 +88,8 @@ type consulSession struct {
 type marks struct {
 	Deleted  uint64 `json:"deleted"`
 	Sessions uint64 `json:"sessions"`
+	Floor    uint64 `json:"floor,omitempty"` // the lowest index of any prefix
+	Term     uint64 `json:"term,omitempty"`  // the last term whose leader used tombstones
 }
 
 type ticket struct {
@@ -114,6 +118,7 @@ type fsm struct {
 	locks         map[string]lock
 	clients       map[string]client
 	delays        map[string]delay
+	deleted       *tombstones
 	marks         marks
 	newest        uint64  // index of the last change to any key
 	applied       uint64  // index of the last applied entry
@@ -135,7 +140,7 @@ func newFSM() *fsm {
 
 func (m *fsm) reset() {
 	m.table, m.sessions, m.children = newTable(), map[string]session{}, newOwnedTree()
-	m.locks, m.clients = map[string]lock{}, map[string]client{}
+	m.locks, m.clients, m.deleted = map[string]lock{}, map[string]client{}, &tombstones{}
 	m.delays, m.marks, m.newest, m.unsnapshotted = map[string]delay{}, marks{}, 0, logSpan{}
 }
 
@@ -150,6 +155,7 @@ func (m *fsm) Apply(log *raft.Log) any {
 	if err != nil {
 		return result{Fault: rpcErrorf("failed", "log entry %d cannot be read: %s", log.Index, err)}
 	}
+	defer m.maintainTombstones(&c, log.Term)
 	if c.Client == "" {
 		return m.execute(&c, log.Index)
 	}
@@ -420,6 +426,8 @@ type snapshotRecord struct {
 	Client  *client  `json:"client,omitempty"`
 	Delay   *delay   `json:"delay,omitempty"`
 	Marks   *marks   `json:"marks,omitempty"`
+
+	Tombstone *tombstone `json:"tombstone,omitempty"` // older engines skip these records
 }
 
 type fsmSnapshot struct{ copy fsm }
@@ -432,7 +440,7 @@ func (m *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	p := &fsmSnapshot{}
 	p.copy.table, p.copy.sessions = m.table.copy(), maps.Clone(m.sessions)
 	p.copy.locks, p.copy.clients = maps.Clone(m.locks), maps.Clone(m.clients)
-	p.copy.delays, p.copy.marks = maps.Clone(m.delays), m.marks
+	p.copy.delays, p.copy.deleted, p.copy.marks = maps.Clone(m.delays), m.deleted.Copy(), m.marks
 	for id, c := range p.copy.clients {
 		p.copy.clients[id] = client{c.Last, c.Done, maps.Clone(c.Results)}
 	}
@@ -453,6 +461,12 @@ func (p *fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 func (p *fsmSnapshot) writeTo(out *json.Encoder) error {
 	if err := out.Encode(snapshotRecord{Kind: "marks", Marks: &p.copy.marks}); err != nil {
 		return err
+	}
+	for key, t := range p.copy.deleted.Scan {
+		t.Key = []byte(key)
+		if err := out.Encode(snapshotRecord{Kind: "tombstone", Tombstone: &t}); err != nil {
+			return err
+		}
 	}
 	for name, d := range p.copy.delays {
 		if err := out.Encode(snapshotRecord{Kind: "delay", Name: name, Delay: &d}); err != nil {
@@ -510,8 +524,12 @@ func (m *fsm) Restore(source io.ReadCloser) error {
 			m.clients[k.Name] = *k.Client
 		case k.Delay != nil:
 			m.delays[k.Name] = *k.Delay
+		case k.Tombstone != nil:
+			m.deleted.Set(string(k.Tombstone.Key), tombstone{Index: k.Tombstone.Index, Tree: k.Tombstone.Tree})
 		case k.Marks != nil:
-			m.marks = *k.Marks
+			if m.marks = *k.Marks; m.marks.Term == 0 { // an older engine wrote no tombstones
+				m.marks.Floor = m.marks.Deleted
+			}
 			m.newest = max(m.newest, k.Marks.Deleted)
 		}
 	}
@@ -553,6 +571,10 @@ func (m *fsm) view(key string) view {
 func (m *fsm) list(prefix string, names bool) ([]view, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
+	return m.listLocked(prefix, names)
+}
+
+func (m *fsm) listLocked(prefix string, names bool) ([]view, error) {
 	found, size := []view{}, 0
 	for key, e := range m.under(prefix) {
 		if names {

@@ -190,7 +190,7 @@ func (m *fsm) put(key string, e *entry, index uint64) {
 func (m *fsm) recordChange(key string, exists bool, index uint64) {
 	m.newest = index
 	if !exists {
-		m.marks.Deleted = index
+		m.recordDeletion(key, index)
 	}
 	m.touchKey(key)
 }
@@ -250,7 +250,7 @@ func (s *server) endDelays(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// Reads. The index of a result is that of its last change; deleting any key also raises it. An
+// Reads. The index of a result is that of its last change, which may be a deletion. An
 // empty result has the index of the last change to any key.
 
 type rows struct {
@@ -260,21 +260,21 @@ type rows struct {
 
 func (m *fsm) readKeys(key string, tree, names bool) (rows, error) {
 	m.mu.RLock()
-	index, newest := m.marks.Deleted, m.newest
-	m.mu.RUnlock()
+	defer m.mu.RUnlock()
 	found := []view{}
-	if one := m.view(key); !tree && one.Version != 0 {
-		return rows{[]view{one}, one.Version}, nil
+	if one, _ := m.entries.Get(key); !tree && one.Version != 0 {
+		return rows{[]view{toView(key, one)}, one.Version}, nil
 	}
 	if tree {
 		var err error
-		if found, err = m.list(key, names); err != nil {
+		if found, err = m.listLocked(key, names); err != nil {
 			return rows{}, err
 		}
 	}
 	if len(found) == 0 {
-		index = newest
+		return rows{found, max(m.newest, 1)}, nil
 	}
+	index := m.deletionIndex(key)
 	for _, each := range found {
 		index = max(index, each.Version)
 	}
@@ -291,12 +291,18 @@ type openSessions struct {
 	Index    uint64        `json:"index"`
 }
 
-func (m *fsm) listSessions() openSessions {
+// listSessions returns all sessions, or at most the one with the ID `only`.
+func (m *fsm) listSessions(only string) openSessions {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	all := []openSession{}
-	for _, id := range slices.Sorted(maps.Keys(m.sessions)) {
-		all = append(all, openSession{id, m.sessions[id]})
+	all, ids := []openSession{}, []string{only}
+	if only == "" {
+		ids = slices.Sorted(maps.Keys(m.sessions))
+	}
+	for _, id := range ids {
+		if open, exists := m.sessions[id]; exists {
+			all = append(all, openSession{id, open})
+		}
 	}
 	return openSessions{all, max(m.marks.Sessions, 1)}
 }
@@ -328,7 +334,7 @@ func (s *server) watchKeys(ctx context.Context, r *raft.Raft, q query) (any, err
 
 func (s *server) watchSessions(ctx context.Context, r *raft.Raft, q query) (any, error) {
 	return watch(s, ctx, r, "sessions", func() (openSessions, bool) {
-		now := s.fsm.listSessions()
+		now := s.fsm.listSessions(q.Session)
 		return now, now.Index != q.After
 	})
 }

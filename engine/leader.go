@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,6 +21,9 @@ const (
 )
 
 type leaderState struct {
+	term      uint64
+	autopilot *autopilot
+
 	mu      sync.Mutex
 	renewed map[string]time.Time
 	ending  map[string]bool
@@ -40,15 +44,17 @@ func (s *server) monitorLeadership(r *raft.Raft) {
 			if !leads {
 				continue
 			}
-			if r.Barrier(0).Error() != nil {
+			term := r.CurrentTerm()
+			if r.Barrier(0).Error() != nil || r.Apply(s.fsm.firstCommandOf(term), 0).Error() != nil {
 				continue // leadership was lost again; LeaderCh will report that
 			}
 			ctx, end := context.WithCancel(s.ctx)
 			over = end
 			now := &leaderState{renewed: map[string]time.Time{}, ending: map[string]bool{}}
+			now.term, now.autopilot = term, newAutopilot(s, r)
 			s.setLeaderState(now)
 			go s.expireSessions(ctx, r, now)
-			go s.runAutopilot(ctx, r)
+			go now.autopilot.run(ctx)
 			go s.endDelays(ctx, r)
 		}
 	}
@@ -143,10 +149,7 @@ func (s *server) apply(r *raft.Raft, c command) (result, error) {
 // then unknown: it is retried with the same request number, and applied at most once.
 func (s *server) notLeader(why error) error {
 	f := rpcErrorf("elsewhere", "%s does not lead: %s", s.name, why)
-	if r := s.running(); r != nil {
-		_, id := r.LeaderWithID()
-		f.Leader = string(id)
-	}
+	f.Leader = cmp.Or(s.raftLeader(), s.network.named(s.remoteView().Leader).ID)
 	return f
 }
 
@@ -164,6 +167,7 @@ type query struct {
 	Tree    bool    `json:"tree"`
 	Names   bool    `json:"names"`  // without the values
 	Backup  string  `json:"backup"` // ID of the backup
+	Stale   bool    `json:"stale"`  // whether any replica may answer
 }
 
 func (s *server) handleAsLeader(ctx context.Context, op string, body json.RawMessage) (any, error) {
@@ -241,8 +245,12 @@ func (s *server) handleAsLeader(ctx context.Context, op string, body json.RawMes
 // heard from a leader. Until then its replica lacks keys that existed before it started.
 func (s *server) hasCaughtUp(r *raft.Raft) bool {
 	index := r.CommitIndex()
-	if s.caughtUp.Load() || index == 0 {
-		return index > 0
+	// A new replica is listed once it has all entries up to the one that added it.
+	if index == 0 || index < s.catchUpTo.Load() || !isListed(r, s.id) {
+		return false
+	}
+	if s.caughtUp.Load() {
+		return true
 	}
 	var entry raft.Log
 	for ; s.storage.store.GetLog(index, &entry) == nil; index-- { // missing entries are in a snapshot
@@ -255,6 +263,21 @@ func (s *server) hasCaughtUp(r *raft.Raft) bool {
 	}
 	s.caughtUp.Store(true)
 	return true
+}
+
+// readIfStale answers a request from the local replica, if the request allows that.
+func (s *server) readIfStale(
+	ctx context.Context, op string, body json.RawMessage,
+) (data json.RawMessage, known bool, err error) {
+	var q query
+	if op == "write" || op == "restore" || json.Unmarshal(body, &q) != nil || !q.Stale {
+		return nil, false, nil
+	}
+	answer, known, err := s.staleRead(ctx, op, q)
+	if known && err == nil {
+		data, err = json.Marshal(answer)
+	}
+	return data, known, err
 }
 
 // staleRead answers from the local replica, even without a leader.
@@ -280,17 +303,21 @@ func (s *server) staleRead(
 	return answer, true, err
 }
 
-// verifyLeader confirms the leadership with a majority. It ends when the server stops, because Raft
-// never answers a verification that is still queued at its shutdown.
+// verifyLeader confirms the leadership with a majority of the voters.
 func (s *server) verifyLeader(r *raft.Raft) error {
-	verified := make(chan error, 1)
-	go func() { verified <- r.VerifyLeader().Error() }()
-	select {
-	case err := <-verified:
-		return err
-	case <-s.ctx.Done():
-		return raft.ErrRaftShutdown
+	now, began := s.leading(), time.Now()
+	r.VerifyLeader() // only for its heartbeats: its result counts non-voters too
+	for now != nil && s.ctx.Err() == nil && r.State() == raft.Leader && r.CurrentTerm() == now.term {
+		confirmed, next := s.transport.majorityAcked(votersOf(r), now.term, began)
+		if confirmed {
+			return nil
+		}
+		select {
+		case <-next:
+		case <-time.After(stateInterval):
+		}
 	}
+	return raft.ErrNotLeader
 }
 
 // watch is a blocking query: it waits until `read` reports a change or ctx expires. It verifies

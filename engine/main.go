@@ -10,7 +10,9 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/signal"
 	"strconv"
+	"syscall"
 )
 
 var version = "of a checkout" // setup.py sets this to the package version
@@ -43,5 +45,7 @@ func main() {
 		os.Exit(2)
 	}
 	os.Stdin.Close()
+	// systemd signals all processes of a service. The engine must live on to pass its vote on.
+	signal.Ignore(syscall.SIGTERM, syscall.SIGINT)
 	serve(conn)
 }

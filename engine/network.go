@@ -25,6 +25,7 @@ const (
 	greetingTimeout = 5 * time.Second
 	dialTimeout     = 2 * time.Second // short, so that a retry soon finds a recovered network
 	handshakesMax   = 64              // connections that have not completed the greeting
+	peerTTL         = time.Hour       // for the address of a spare that gossip no longer lists
 	kindRaft        = "raft"
 	kindRPC         = "line"
 )
@@ -48,34 +49,43 @@ type network struct {
 	joined       func()       // called when a greeting has added this server to a group
 	mayServe     func() error // Raft's connections wait for it, and fail with it
 
-	mu    sync.Mutex
-	peers map[string]peer
-	conns map[string]*rpcConn
+	mu     sync.Mutex
+	peers  map[string]peer
+	listed map[string]time.Time // when gossip last listed each peer
+	conns  map[string]*rpcConn
 }
 
 // updatePeers stores the peers that gossip reports. The address of a server that has disappeared is
 // retained. If several members announce one ID, the previous owner keeps it while it is alive.
 // Servers of other groups are left out, because a recovered backup has the ID of its original.
 func (n *network) updatePeers(peers []peer) {
-	group := n.bootstrapper.identity().Group
+	ident := n.bootstrapper.identity()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for id, p := range n.peers {
+		if p.Alive {
+			n.listed[id] = time.Now()
+		}
 		p.Alive = false
 		n.peers[id] = p
+		if _, votes := ident.Voters[id]; !votes && time.Since(n.listed[id]) > peerTTL {
+			delete(n.peers, id)
+			delete(n.listed, id)
+			delete(n.conns, id)
+		}
 	}
 	before := maps.Clone(n.peers)
 	for _, p := range peers {
-		if p.inOtherGroupThan(group) {
+		if p.inOtherGroupThan(ident.Group) {
 			continue
 		}
 		if p.ID != n.bootstrapper.id && (!n.peers[p.ID].Alive || (p.Alive && p.Name == before[p.ID].Name)) {
-			n.peers[p.ID] = p
+			n.peers[p.ID], n.listed[p.ID] = p, time.Now()
 		}
 	}
 }
 
-// known returns every peer that gossip has ever reported, sorted by name.
+// known returns the live and the dead peers, sorted by name.
 func (n *network) known() []peer {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -98,7 +108,24 @@ func (n *network) nameOf(id string) string {
 	if p, known := n.peer(id); known {
 		return p.Name
 	}
-	return id
+	return cmp.Or(n.bootstrapper.identity().Voters[id], id)
+}
+
+// named returns the live peer with a name, or an empty one.
+func (n *network) named(name string) peer {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, p := range n.peers {
+		if p.Alive && p.Name == name {
+			return p
+		}
+	}
+	return peer{}
+}
+
+func (n *network) isAlive(id string) bool {
+	p, _ := n.peer(id)
+	return p.Alive || id == n.bootstrapper.id
 }
 
 // names returns a replacer from server IDs to member names.
@@ -281,6 +308,16 @@ func (n *network) connTo(id string) (*rpcConn, error) {
 	}
 	n.conns[id] = fresh
 	return fresh, nil
+}
+
+// disconnect closes the RPC connection to another engine, unless a request is using it.
+func (n *network) disconnect(id string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if conn := n.conns[id]; conn != nil && conn.isIdle() {
+		conn.close()
+		delete(n.conns, id)
+	}
 }
 
 // raftLayer is the raft.StreamLayer. The addresses that Raft sees are server IDs.

@@ -118,8 +118,12 @@ func (s *server) describeConflict(a peerAnswer) string {
 	switch {
 	case a.err != nil:
 		how = "its engine does not answer at " + a.from.Address
-	case theirs.Stopped || theirs.Group == self.Group:
+	case theirs.Stopped || theirs.group() == self.Group:
 		return ""
+	case theirs.Group == "" && slices.ContainsFunc(theirs.Used, self.descendsFrom):
+		return "" // a spare without a replica follows a recovery by itself
+	case theirs.Group == "" && theirs.Role != roleOlder:
+		how = "it is a spare of a group that was founded separately"
 	case theirs.Group == "":
 		how = "its engine is too old to stop after a recovery"
 	case isLater:
@@ -133,6 +137,11 @@ func (s *server) describeConflict(a peerAnswer) string {
 	}
 	return fmt.Sprintf("%s is in another Raft group than %s: %s. Keys and locks can differ: choose one "+
 		"group, and restart the members of the other with empty Raft folders", a.from.Name, s.name, how)
+}
+
+func (i identity) descendsFrom(group string) bool {
+	_, recovered := i.Recovered[group]
+	return recovered || group == i.Group
 }
 
 func shareAncestor(ours map[string]time.Time, theirs map[string]time.Duration) bool {
@@ -167,6 +176,15 @@ func (s *server) askOwnGroup(ctx context.Context) (answered []peerAnswer, all bo
 	s.others.mu.Lock()
 	own := slices.DeleteFunc(slices.Clone(s.others.alive), func(p peer) bool { return p.Group != group })
 	s.others.mu.Unlock()
+	// Spares without a replica know nothing about the majority, and there may be hundreds.
+	r, names := s.running(), s.identity().Voters
+	replicas := slices.DeleteFunc(slices.Clone(own), func(p peer) bool {
+		return names[p.ID] == "" && (r == nil || !isListed(r, p.ID))
+	})
+	if len(replicas) > 0 {
+		own = replicas
+	}
+	own = sample(own, connectedMax)
 	answers := make(chan peerAnswer, len(own))
 	for _, p := range own {
 		go func() { answers <- s.ask(p) }()
@@ -242,8 +260,8 @@ func (s *server) askAtStart(r *raft.Raft) {
 		defer release()
 		for ; held.Err() == nil; sleep(held, observeInterval) {
 			missing := map[string]bool{}
-			for _, each := range r.GetConfiguration().Configuration().Servers {
-				missing[string(each.ID)] = true
+			for _, id := range votersOf(r) {
+				missing[string(id)] = true
 			}
 			delete(missing, s.id)
 			answered, _ := s.askOwnGroup(held)

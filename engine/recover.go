@@ -44,13 +44,20 @@ func inspectDir(path string, recoverGroup bool, margin uint64) (found dirInfo, e
 	if err != nil {
 		return found, err
 	}
-	if ident.Group == "" {
+	if ident.group() == "" {
 		return found, fmt.Errorf("folder %s belongs to no group", path)
 	}
 	log := hclog.NewNullLogger()
 	snapshots, err := f.snapshots(log)
 	if err != nil {
 		return found, err
+	}
+	if err := found.findLastEntry(f, snapshots); err != nil {
+		return found, err
+	}
+	if found.Index == 0 {
+		return found, fmt.Errorf("folder %s has no replica of its group's data: use the folder of a "+
+			"voter, or of another spare", path)
 	}
 	settings := raft.DefaultConfig()
 	settings.LocalID, settings.Logger = raft.ServerID(ident.ID), log
@@ -66,8 +73,8 @@ func inspectDir(path string, recoverGroup bool, margin uint64) (found dirInfo, e
 			found.Voters++
 		}
 	}
-	if err := found.findLastEntry(f, snapshots); err != nil || !recoverGroup {
-		return found, err
+	if !recoverGroup {
+		return found, nil
 	}
 	highest := found.Index
 	for _, e := range saved.under("") { // each later log entry can add one acquisition

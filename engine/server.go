@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,11 +18,11 @@ import (
 // forwards the application's requests to the leader, and retries them until a leader responds.
 
 const (
-	attemptTimeout    = 5 * time.Second // for one leader to respond, on top of the blocking time
-	requestTimeout    = 30 * time.Second
-	bootstrapInterval = 250 * time.Millisecond
-	compactInterval   = time.Second
-	statusTimeout     = 2 * time.Second
+	attemptTimeout  = 5 * time.Second // for one leader to respond, on top of the blocking time
+	requestTimeout  = 30 * time.Second
+	foundingDelay   = time.Second // for gossip to spread the tags of servers that start together
+	compactInterval = time.Second
+	statusTimeout   = 2 * time.Second
 )
 
 var logMax = 256 << 20 // bytes of log between two snapshots; tests lower it
@@ -37,19 +38,23 @@ type server struct {
 	ctx          context.Context // ends when the server stops serving
 	cancel       context.CancelCauseFunc
 	expect       int
+	role         role
 	replaceAfter time.Duration
 	started      time.Time
 
 	mu          sync.Mutex
 	raft        *raft.Raft
+	transport   *transport   // set together with raft
 	leaderState *leaderState // set while this server leads and has applied all earlier commits
 	missing     string       // why there is no group
-	groupState  state        // a group member's view, used until Raft runs here
-	raftStarted chan struct{}
+	remote      groupView    // another server's view, while Raft hears no leader here
+	replicas    []serverInfo // from the last such view that had a leader
 
-	caughtUp atomic.Bool
-	writes   sync.RWMutex // locked exclusively during a restore
-	backups  backups
+	stopping  atomic.Bool   // an orderly shutdown has begun
+	catchUpTo atomic.Uint64 // the commit index when this server was last outside the configuration
+	caughtUp  atomic.Bool
+	writes    sync.RWMutex // locked exclusively during a restore
+	backups   backups
 
 	majority majority
 	others   otherGroups
@@ -70,10 +75,10 @@ func (s *server) startRaft() error {
 	if err != nil {
 		return err
 	}
-	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: raftLayer{s.network}, MaxPool: 3, Timeout: 10 * time.Second, Logger: log,
-	})
 	settings := raft.DefaultConfig()
+	s.transport = newTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: raftLayer{s.network}, MaxPool: 3, Timeout: 10 * time.Second, Logger: log,
+	}), settings.MaxAppendEntries)
 	settings.LocalID = raft.ServerID(ident.ID)
 	settings.Logger = log
 	settings.ShutdownOnRemove = false // it may become a spare, and then a voter again
@@ -91,20 +96,20 @@ func (s *server) startRaft() error {
 					ID: raft.ServerID(id), Address: raft.ServerAddress(id),
 				})
 			}
-			err := raft.BootstrapCluster(settings, store, store, snapshots, transport, first)
+			err := raft.BootstrapCluster(settings, store, store, snapshots, s.transport, first)
 			if err != nil {
 				return err
 			}
 		}
 	}
-	s.raft, err = raft.NewRaft(settings, s.fsm, store, store, snapshots, transport)
+	s.raft, err = raft.NewRaft(settings, s.fsm, store, store, snapshots, s.transport)
 	if err != nil {
 		return err
 	}
+	s.transport.raft.Store(s.raft)
 	go s.monitorLeadership(s.raft)
 	go s.compactLog(s.raft, logMax)
 	go s.observeMajority(s.raft)
-	close(s.raftStarted)
 	return nil
 }
 
@@ -141,40 +146,37 @@ func (s *server) running() *raft.Raft {
 	return s.raft
 }
 
-// bootstrapLoop tries to found or join a group until Raft runs.
-func (s *server) bootstrapLoop() {
-	for s.running() == nil && s.ctx.Err() == nil {
-		missing, err := s.try(s.network.known(), s.expect, s)
-		if err == nil {
-			err = s.startRaft()
-		}
-		if err != nil {
-			missing = err.Error()
-			s.log.Warn("the group cannot be founded", "error", err)
-		}
-		groupState := s.fetchGroupState()
-		s.mu.Lock()
-		s.missing, s.groupState = missing, groupState
-		s.mu.Unlock()
-		select {
-		case <-s.ctx.Done():
-			return
-		case <-s.raftStarted:
-		case <-time.After(bootstrapInterval/2 + rand.N(bootstrapInterval)):
-		}
-	}
+func (s *server) leading() *leaderState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.leaderState
 }
 
-// fetchGroupState asks members of the group for their state, so that a spare knows the leader.
-func (s *server) fetchGroupState() state {
-	for _, p := range s.network.known() {
-		var reported state
-		if p.Alive && p.Group != "" && s.callPeer(p.ID, "state", nil, &reported) == nil &&
-			reported.Leader != "" {
-			return reported
-		}
+// bootstrap makes one attempt to found a group, unless this server has one.
+func (s *server) bootstrap() {
+	if s.running() != nil {
+		return
 	}
-	return state{Voters: []string{}}
+	var missing string
+	var err error
+	switch peers := s.network.known(); {
+	case s.role == roleClient:
+		missing = "this member is a client, and waits for members that may vote to elect a leader"
+	case s.expect > 1 && len(peers)+1 >= s.expect && time.Since(s.started) < foundingDelay:
+		missing = "this server has just started"
+	default:
+		missing, err = s.try(peers, s.expect, s)
+	}
+	if err == nil {
+		err = s.startRaft()
+	}
+	if err != nil {
+		missing = err.Error()
+		s.log.Warn("the group cannot be founded", "error", err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.missing = missing
 }
 
 func (s *server) callPeer(to string, op string, body, answer any) error {
@@ -216,18 +218,45 @@ type serverStatus struct {
 	Recovered map[string]time.Duration `json:"recovered"` // see recoveryAges
 	Majority  majorityAges             `json:"majority"`
 	Stopped   bool                     `json:"stopped"`
+
+	// Engines before 0.9.0 send none of these.
+	Role     role     `json:"role,omitempty"`
+	Used     []string `json:"used,omitempty"` // see identity
+	Stopping bool     `json:"stopping,omitempty"`
+	Handover handover `json:"handover,omitempty"` // from the leader, to a server that is stopping
 }
+
+func (a serverStatus) group() string { return identity{Group: a.Group, Used: a.Used}.group() }
 
 func (s *server) status() serverStatus {
 	ident, ages := s.identity(), s.majority.ages(time.Now())
 	now := serverStatus{
 		ID: s.id, Uptime: time.Since(s.started), Name: s.name, Group: ident.Group,
 		Recovered: recoveryAges(ident, ages), Majority: ages, Stopped: s.stopped() != nil,
+		Role: s.role, Used: ident.Used, Stopping: s.stopping.Load(),
 	}
 	if r := s.running(); r != nil {
 		now.Applied, now.Last, now.Serving = r.AppliedIndex(), r.LastIndex(), r.CommitIndex() > 0
 	}
 	return now
+}
+
+// statusFor answers a server that has sent its own status, or none.
+func (s *server) statusFor(theirs *serverStatus) serverStatus {
+	now := s.status()
+	if leading := s.leading(); leading != nil && theirs != nil && theirs.Stopping {
+		now.Handover = leading.autopilot.handoverOf(raft.ServerID(theirs.ID))
+	}
+	return now
+}
+
+// statusByID asks a server of this group, which may be this one.
+func (s *server) statusByID(id string, own *serverStatus) (theirs serverStatus, err error) {
+	if id == s.id {
+		return s.statusFor(own), nil
+	}
+	err = s.callPeer(id, "standing", own, &theirs)
+	return theirs, err
 }
 
 // statusOf dials by address, because a copy of a folder has the ID of its original. The greeting
@@ -256,7 +285,7 @@ func (s *server) handlePeerRequest(ctx context.Context, op string, body json.Raw
 		}
 		return s.handlePledge(p)
 	case "state":
-		return s.state(), nil
+		return s.view(), nil
 	case "wants":
 		return s.needsPledges(), nil
 	case "standing":
@@ -265,10 +294,15 @@ func (s *server) handlePeerRequest(ctx context.Context, op string, body json.Raw
 			return nil, err
 		}
 		s.stopIfReplaced(theirs)
-		return s.status(), nil
+		return s.statusFor(&theirs), nil
 	}
 	if err := s.mayServe(); err != nil {
 		return nil, rpcErrorf("elsewhere", "%s", err)
+	}
+	if s.leading() == nil && !s.network.isAlive(s.raftLeader()) {
+		if answer, known, err := s.readIfStale(ctx, op, body); known {
+			return answer, err
+		}
 	}
 	return s.handleAsLeader(ctx, op, body)
 }
@@ -278,10 +312,16 @@ func (s *server) handlePeerRequest(ctx context.Context, op string, body json.Raw
 func (s *server) request(
 	ctx context.Context, op string, body json.RawMessage, wait, seek time.Duration,
 ) (json.RawMessage, error) {
-	leader, last, sought := "", error(nil), time.Now()
+	leader, attempts, last, sought := "", 0, error(nil), time.Now()
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+		// A non-voter gets its entries late, so it uses its replica only if the leader fails.
+		if r := s.running(); r != nil && (last != nil || s.raftLeader() == "" || isVoter(r, s.id)) {
+			if answer, known, err := s.readIfStale(ctx, op, body); known {
+				return answer, err
+			}
+		}
 		if leader == "" {
-			leader = s.leader()
+			leader, attempts = s.target(attempts), attempts+1
 		}
 		var answer json.RawMessage
 		var err error
@@ -308,7 +348,7 @@ func (s *server) request(
 			sought = time.Now()
 		}
 		if seek > 0 && time.Since(sought) > seek {
-			return nil, errNoLeader(err)
+			return nil, s.errNoLeader(err)
 		}
 		hint := ""
 		if known != nil {
@@ -327,14 +367,14 @@ func (s *server) request(
 		}
 		select {
 		case <-ctx.Done():
-			return nil, errNoLeader(last)
+			return nil, s.errNoLeader(last)
 		case <-time.After(pause/2 + rand.N(pause)):
 		}
 	}
 }
 
-func errNoLeader(why error) error {
-	return rpcErrorf("timeout", "no leader answered in time: %s", why)
+func (s *server) errNoLeader(last error) error {
+	return rpcErrorf("timeout", "no leader answered in time: %s", cmp.Or(s.state().Waiting, last.Error()))
 }
 
 func (s *server) forward(ctx context.Context, id, op string, body json.RawMessage,
@@ -353,33 +393,7 @@ func (s *server) forward(ctx context.Context, id, op string, body json.RawMessag
 	return answer, err
 }
 
-// leader returns the ID of the leader if it is known. Otherwise it returns a random member of the
-// group, which will redirect the request.
-func (s *server) leader() string {
-	if r := s.running(); r != nil {
-		if _, id := r.LeaderWithID(); id != "" {
-			return string(id)
-		}
-	}
-	var members []string
-	for _, p := range s.network.known() {
-		if p.Alive && p.Group != "" {
-			members = append(members, p.ID)
-		}
-	}
-	if len(members) == 0 {
-		return ""
-	}
-	return members[rand.N(len(members))]
-}
-
 // leaderless returns an error that explains why there is no leader.
 func (s *server) leaderless() error {
-	s.mu.Lock()
-	missing := s.missing
-	s.mu.Unlock()
-	if s.running() == nil && missing != "" {
-		return errors.New(missing)
-	}
-	return errors.New("fewer than half of the voters can reach each other")
+	return errors.New(cmp.Or(s.state().Waiting, "the leader is not known yet"))
 }

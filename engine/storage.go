@@ -94,6 +94,20 @@ type identity struct {
 
 	// The groups that this one descends from, and when each was recovered, by this machine's clock.
 	Recovered map[string]time.Time `json:"recovered,omitempty"`
+
+	// Group is set only where Raft runs. A server without a replica records its group here instead,
+	// followed by that group's ancestors. To an older engine, its folder is then still a spare's.
+	Used []string `json:"used,omitempty"`
+
+	Voters map[string]string `json:"voters,omitempty"` // the names of the last known voters, by ID
+}
+
+// group returns the group that this server belongs to, with or without a replica.
+func (i identity) group() string {
+	if i.Group == "" && len(i.Used) > 0 {
+		return i.Used[0]
+	}
+	return i.Group
 }
 
 var identityKey = []byte("gossip-identity")

@@ -138,6 +138,12 @@ func (l *rpcConn) close() {
 	l.conn.Close()
 }
 
+func (l *rpcConn) isIdle() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.waiting) == 0
+}
+
 // read dispatches incoming frames until the connection closes.
 func (l *rpcConn) read() {
 	defer l.close()

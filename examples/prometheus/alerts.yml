@@ -30,6 +30,22 @@ groups:
           summary: Keys and locks of {{ $labels.job }} cannot be changed, as no majority is left.
           description: See who is away with `gossip doctor`.
 
+      - alert: GossipNoFailureTolerance
+        expr: min by (job) (gossip_raft_failure_tolerance and gossip_raft_voters > 1) == 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: The Raft group of {{ $labels.job }} loses its majority if one more voter fails.
+          description: See who is away with `gossip doctor`, and start or replace that agent.
+
+      - alert: GossipTwoRaftGroups
+        expr: max by (job) (gossip_raft_conflict) == 1 or sum by (job) (gossip_raft_leader) > 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.job }} has two Raft groups, so two clients can hold one lock."
+          description: Find their members with `gossip doctor`, and merge the groups.
+
       - alert: GossipPoolSplit
         expr: min by (job) (gossip_members{status="alive"}) < 0.9 * count by (job) (up == 1)
         for: 5m

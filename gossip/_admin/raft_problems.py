@@ -1,28 +1,44 @@
-"""Why an agent serves no keys from its Raft group, or not the same keys as other agents."""
+"""Why an agent serves no keys from its Raft group, or not the same keys as other agents, and which
+voters are missing."""
 
 from __future__ import annotations
 
 import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 import gossip
 from gossip._admin import limits
 from gossip._admin.context import AdminContext
 
+if TYPE_CHECKING:
+    from gossip.consensus.membership import Server
+
 
 async def raft_problems(context: AdminContext) -> list[gossip.Problem]:
-    """Returns problems with the code `keys`. `where` is empty if gossip shows that most voters are
+    """Returns problems with the codes `keys` and `voters`. `where` is empty if most voters are
     missing; otherwise it names this node, and the text includes the remedy."""
     from gossip.catalog.kv import GROUP_TAG  # lazy: the CLI does not need the catalog
-    from gossip.consensus.peer_discovery import describe_lost_quorum
+    from gossip.consensus.peer_discovery import describe_lost_quorum, describe_voters
 
     node, group = context.node, context.group
 
-    def problem(where: str, text: str) -> gossip.Problem:
-        return gossip.Problem(time.time(), "keys", where, text)
+    def problem(where: str, text: str, code: str = "keys") -> gossip.Problem:
+        return gossip.Problem(time.time(), code, where, text)
 
-    if group is not None and (group.conflicts or group.status.leader):
+    if group is not None and group.conflicts:
         return [problem(node.name, text) for text in group.conflicts]
-    if lack := describe_lost_quorum(node.members(), GROUP_TAG):
+    if group is not None and group.status.leader:
+        try:
+            text = _describe_missing_voters(await group.membership.fetch_servers())
+        except gossip.GossipError as error:
+            return [problem(node.name, f"this agent serves no keys and locks: {error}")]
+        return [problem(node.name, text, "voters")] if text else []
+    if group is not None and (servers := group.membership.servers):
+        lack = describe_voters([(each.name, each.healthy) for each in servers if each.voter])
+    else:
+        lack = describe_lost_quorum(node.members(), GROUP_TAG)
+    if lack:
         return [problem("", lack)]
     if group is not None:
         try:
@@ -30,3 +46,17 @@ async def raft_problems(context: AdminContext) -> list[gossip.Problem]:
         except gossip.TimeoutExpired as error:
             return [problem(node.name, f"this agent serves no keys and locks: {error}")]
     return []
+
+
+def _describe_missing_voters(servers: Sequence[Server]) -> str:
+    from gossip.consensus.membership import failure_tolerance
+
+    missing = sorted(each.name for each in servers if each.voter and not each.healthy)
+    if not missing:
+        return ""
+    tolerance = failure_tolerance(servers)
+    margin = f"{tolerance} more may fail" if tolerance > 0 else "stop no other voter"
+    return (
+        f"missing Raft voters: {', '.join(missing)}; {margin}. Start them again, or start new "
+        "agents with --raft to replace them"
+    )

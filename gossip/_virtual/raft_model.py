@@ -36,6 +36,7 @@ class Server:
     id: str
     host: Host
     name: str = ""
+    is_client: bool = False
     group: Group | None = None
     engine: Engine | None = None
     unreachable_for: float = 0.0  # seconds for which the leader has not reached this server
@@ -99,15 +100,27 @@ class Group:
             self._renewed.clear()  # a new leader restarts the TTL of every session
 
     def _replace_voters(self, leader: Server) -> None:
-        for index, voter in enumerate(self.voters):
+        for voter in self.voters:
             voter.unreachable_for = (
                 0.0 if self._connected(leader, voter) else voter.unreachable_for + TICK_SECONDS
             )
-            if voter.unreachable_for > self._replace_after:
-                spare = next((each for each in self.spares if self._connected(leader, each)), None)
-                if spare is not None:
-                    self.spares[self.spares.index(spare)], self.voters[index] = voter, spare
-                    voter.unreachable_for = 0.0
+            if voter.is_client or voter.unreachable_for > self._replace_after:
+                self._replace(voter, leader)
+
+    def hand_over(self, stopping: Server) -> None:
+        if stopping in self.voters and (leader := self.leader_for(stopping)):
+            self._replace(stopping, leader)
+
+    def _replace(self, voter: Server, leader: Server) -> None:
+        """Gives a vote to a spare, if there is one."""
+        for index, spare in enumerate(self.spares):
+            if not spare.is_client and self._connected(leader, spare):
+                self.spares[index], self.voters[self.voters.index(voter)] = voter, spare
+                voter.unreachable_for = 0.0
+                if voter is leader:
+                    self._leader, self.term = spare, self.term + 1
+                    self._renewed.clear()
+                return
 
     def handle(self, op: str, body: Body) -> tuple[Any, bool]:
         """Returns the leader's response, and whether it ends a blocking query's wait.
@@ -168,8 +181,10 @@ class Engine:
             self._takeover = spawn(self._take_over(server))
             return
         self._server, server.engine, server.name = server, self, self._name
+        role, port = self._settings["role"], self._settings["port"] or FIRST_PORT
+        server.is_client = role == "client"
         self._process.cleanups[self._end] = None
-        await self._on_started({"id": server.id, "port": self._settings["port"] or FIRST_PORT})
+        await self._on_started({"id": server.id, "port": port, "role": role})
         self.report_state()
 
     async def _take_over(self, server: Server) -> None:
@@ -177,10 +192,13 @@ class Engine:
             await asyncio.sleep(shared_folder.POLL_SECONDS)
         await self.start()
 
-    async def close(self) -> None:
+    async def close(self, *, leave: bool = False) -> None:
         if self._takeover is not None:
             self._takeover.cancel()
         self.standby = False
+        server = self._server
+        if leave and server is not None and server.group is not None:
+            server.group.hand_over(server)
         self._end(True)
 
     def _end(self, powered: bool) -> None:
@@ -200,7 +218,8 @@ class Engine:
         group, leader = server.group, server.group and server.group.leader_for(server)
         missing = f"{1 + len(server.peers)} of {self._settings['expect']} servers are there"
         if group is not None:
-            missing = "" if server in group.voters else "this member is a spare"
+            kind = "client" if server.is_client else "spare"
+            missing = "" if server in group.voters else f"this member is a {kind}"
         state = {
             "group": group.id if group else "",
             "leader": leader.name if leader else "",
@@ -208,6 +227,7 @@ class Engine:
             "voters": sorted(voter.name for voter in group.voters) if group else [],
             "missing": missing,
             "process": 0,
+            "has_data": group is not None and server in group.voters,
         }
         if state != self._reported:
             self._reported = state
@@ -218,14 +238,16 @@ class Engine:
         alive = {peer["id"] for peer in peers if peer["alive"]}
         server.peers = [each for each in self._directories.values() if each.id in alive]
         group = next((peer.group for peer in server.peers if peer.group), None)
+        expect = self._settings["expect"]
         if server.group is None and group is not None:
             server.group = group
             group.spares.append(server)
-        elif server.group is None and len(server.peers) + 1 >= self._settings["expect"]:
-            voters = [server, *server.peers][: self._settings["expect"]]
+        elif server.group is None and not server.is_client and len(server.peers) + 1 >= expect:
+            voters = [server, *server.peers][:expect]
             group = Group(self._network, voters, self._settings["patience"])
-            for voter in voters:
-                voter.group = group
+            group.spares += server.peers[expect - 1 :]  # the founder asks all that it sees
+            for each in server, *server.peers:
+                each.group = group
         self.report_state()
 
     async def call(self, op: str, body: Any) -> Any:

@@ -113,6 +113,8 @@ class Agent:
             signal.SIGINT: not agent.leave_on_interrupt,
         }
         self._graceful = number is None or not skips_leave.get(number, False)
+        if self.context.group is not None:
+            self.context.group.membership.restarting = number is signal.SIGQUIT
         # Do not cancel a leave in progress, because peers would then see a failure. The exception
         # is the leave before switching to a bare member: it must be cancelled, or the agent would
         # start again.

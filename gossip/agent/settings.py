@@ -322,6 +322,12 @@ class AgentConfig:
     raft_port: Annotated[
         int, Count(0, 65535, core=False), "the TCP port of the Raft engine; 0: a free one"
     ] = 0
+    raft_voter: Annotated[
+        On, "off makes this agent a client of the Raft group: it gets no vote, and stores no keys"
+    ] = True
+    raft_preferred: Annotated[
+        On, "if off, this agent votes only while no other agent can. Consul's `server` sets this"
+    ] = True
     datacenter: Annotated[
         str,
         Checked(_datacenter_problem, "letters, digits, - and _"),

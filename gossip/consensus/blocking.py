@@ -168,6 +168,7 @@ class Group:
         tag: str = "raft",
         replace_after: float = 10.0,
         standby: bool = True,
+        voter: bool = True,
     ) -> None:
         if not isinstance(node, Node):
             raise gossip.WrongTypeError("without a blocking node, use gossip.consensus.Group")
@@ -181,6 +182,7 @@ class Group:
                 tag=tag,
                 replace_after=replace_after,
                 standby=standby,
+                voter=voter,
             )
 
         self._adapter = SyncAdapter(node, make)

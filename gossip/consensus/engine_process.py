@@ -13,6 +13,7 @@ from typing import Any
 from gossip import BindError, ClosedError
 from gossip._io.log_guard import guarded_logger
 from gossip._io.tasks import cancel_and_wait, spawn
+from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._util.text import printable
 from gossip.consensus import shared_folder
 from gossip.consensus.engine_client import EngineClient, EngineDisconnected, EngineResponseError
@@ -24,6 +25,7 @@ BACKOFF_MIN = 0.2
 BACKOFF_MAX = 30.0
 STEADY_AFTER = 60.0  # seconds of uptime after which the backoff is reset
 EXIT_TIMEOUT = 2.0  # the engine needs less than a second to exit
+HANDOVER_TIMEOUT = 65.0  # the engine gives up after a minute
 STDERR_MAX = 4000
 
 INSTALL = (
@@ -84,6 +86,7 @@ class Engine:
         self._ready = asyncio.Event()
         self._closed = ""  # the reason, once closed
         self._full = False
+        self._can_leave = False  # engines before 0.9.0 cannot
         self._supervisor: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -143,7 +146,7 @@ class Engine:
             raise EngineError(
                 f"the engine of {self._name} died: {await self._exit_reason()}"
             ) from None
-        self._full = False
+        self._full, self._can_leave = False, "role" in answer
         await self._on_started(answer)
         self._ready.set()
 
@@ -211,21 +214,41 @@ class Engine:
                 if client is self._client and not self._closed:
                     self._ready.clear()
 
-    async def close(self, why: str = "the group is closed") -> None:
-        """Stops the engine gracefully. `why` becomes the message of later ClosedErrors."""
+    async def close(self, why: str = "the group is closed", *, leave: bool = False) -> None:
+        """Stops the engine gracefully. `why` becomes the message of later ClosedErrors.
+
+        With `leave`, the engine passes its vote to a spare before it exits.
+        """
         await cancel_and_wait(self._supervisor)
-        await self._stop()
+        leaves = False
+        try:
+            leaves = leave and await self._announce_leave()
+        finally:
+            await self._stop(HANDOVER_TIMEOUT if leaves else None)
+        if leaves and self._stderr is not None and (failure := await self._stderr):
+            _log.warning("%s: %s", self._name, printable(failure.decode(errors="replace").strip()))
         self._closed = why
         self._ready.set()  # wakes requests that are waiting for an engine
 
-    async def _stop(self) -> None:
+    async def _announce_leave(self) -> bool:
+        if self._client is None or not self._can_leave:
+            return False
+        self._ready.clear()
+        try:
+            async with stall_tolerant_timeout(EXIT_TIMEOUT):
+                await self._client.call("leave", {})
+        except (EngineDisconnected, EngineResponseError, TimeoutError):
+            return False
+        return True
+
+    async def _stop(self, timeout: float | None = None) -> None:
         self._ready.clear()
         if self._client is not None:
             await self._client.close()
         if self._process is None:
             return
         try:
-            await asyncio.wait_for(self._process.wait(), EXIT_TIMEOUT)
+            await asyncio.wait_for(self._process.wait(), timeout or EXIT_TIMEOUT)
         except TimeoutError:
             self._process.kill()
             await self._process.wait()

@@ -34,6 +34,7 @@ from gossip.consensus.errors import Conflict, EngineError, Unfinished
 from gossip.consensus.kv import KV
 from gossip.consensus.lead import Lead, Leads
 from gossip.consensus.map import Map
+from gossip.consensus.membership import Membership
 from gossip.consensus.peer_discovery import CHANGES, Servers, set_tag, tag_of
 from gossip.consensus.session import AgentSession, Sessions
 
@@ -59,7 +60,8 @@ class GroupStatus:
             a `lead`.
         term: Raft's term, which rises with each election.
         voters: the names of the members that vote.
-        missing: why there is no group yet, or that this member is a spare, on standby or stopped.
+        missing: why there is no group yet, or that this member is a spare, a client, on standby
+            or stopped.
         process: the process id of the engine.
     """
 
@@ -95,7 +97,8 @@ class Group(Starting):
 
     Each member of the group runs a Raft engine in a process of its own. The first `expect` members
     found the group and vote in it: with 3 voters one may fail, with 5 two. Further members are
-    spares: they can use all calls, and replace a voter that is away for `replace_after` seconds.
+    spares: they can use all calls, and replace a voter that closes its group, or is away for
+    `replace_after` seconds.
 
     The engines talk TLS, with identities made from the pool's keys. Without keys they work only on
     loopback.
@@ -113,6 +116,8 @@ class Group(Starting):
         standby: lets the workers of one machine share a folder, as one voter. One runs the engine;
             the others, and their calls, wait until they take over. False: `start` refuses a folder
             that is in use.
+        voter: False makes this member a client, which uses the group but never founds it, gets no
+            vote and stores no data.
     """
 
     def __init__(
@@ -125,6 +130,7 @@ class Group(Starting):
         tag: str = "raft",
         replace_after: float = 10.0,
         standby: bool = True,
+        voter: bool = True,
     ) -> None:
         """The arguments are checked here; `start` starts the engine.
 
@@ -168,6 +174,7 @@ class Group(Starting):
         # `conflicts` serves `gossip doctor`: why this member has stopped, or which groups compete.
         self.conflicts: tuple[str, ...] = ()
         self.map = Map(self._requests)
+        self.membership = Membership(self._requests, "server" if voter else "client")
         # `presence` and `kv` serve the HTTP API.
         self.presence = AgentSession(self._requests, node.name)
         # `keys` is the former name of `kv`.
@@ -195,14 +202,18 @@ class Group(Starting):
         return self
 
     async def close(self) -> None:
-        """Releases this process's leads and stops its engine. The group continues without it."""
+        """Releases this process's leads and stops its engine. The group continues without it.
+
+        If a spare can take this member's vote, this waits for that: for up to 5 s, or up to a
+        minute while the group would otherwise lose its majority.
+        """
         self._closing = True
         self._changed.set()
         self._sessions.end("the group was closed")
         if self._status.leader:
             await self.presence.end()
         await cancel_and_wait(*self._tasks)
-        await self._engine.close()
+        await self._engine.close(leave=not self.membership.restarting)
         with contextlib.suppress(GossipError, TimeoutError):
             async with asyncio.timeout(TAG_SECONDS):
                 await set_tag(self._node, self._tag, None)
@@ -232,6 +243,7 @@ class Group(Starting):
             **self._ports(),
             "keys": _encoded(self._keys),
             "expect": self._expect,
+            "role": self.membership.role,
             "patience": self._replace_after,
             "parent": os.getpid(),
             "peers": self._servers.peers,  # lets the engine detect a cloned directory
@@ -245,6 +257,8 @@ class Group(Starting):
         return {"port": ports[-1], "port_min": ports[0] + 1}
 
     async def _on_engine_started(self, answer: dict[str, Any]) -> None:
+        if self.membership.role == "client" and "role" not in answer:
+            raise EngineError("this Raft engine is too old for a client: update gossip-raft")
         if not self._id:  # first start only; these tasks need the engine's ID
             self._background(self._watch_members())
             self._background(self._poll_keyring())
@@ -255,10 +269,14 @@ class Group(Starting):
         self._background(self._send_peers())
 
     async def _publish_tag(self) -> None:
+        if self._closing:  # `close` removes the tag
+            return
         has_engine = self._id and not (self._is_copy or self._replaced or self._engine.standby)
-        value = tag_of(self._port, self._id, self._status.group) if has_engine else None
+        # Without a tag, no engine of any release asks a client to vote. A former voter needs one.
+        is_server = has_engine and (self.membership.role != "client" or self.membership.has_data)
+        value = tag_of(self._port, self._id, self._status.group) if is_server else None
         try:
-            await set_tag(self._node, self._tag, value)
+            await set_tag(self._node, self._tag, value, is_spare=_is_spare(self._status))
         except (TimeoutExpired, StateError):
             pass  # the update is still being gossiped, or the node has closed
         except GossipError as error:
@@ -274,6 +292,7 @@ class Group(Starting):
             state["missing"],
             state["process"],
         )
+        self.membership.update(state)
         was_replaced, self._replaced = self._replaced, state.get("stopped", False)
         self.conflicts = (status.missing,) if self._replaced else tuple(state.get("conflicts", ()))
         if self._replaced:
@@ -284,7 +303,7 @@ class Group(Starting):
 
     def _set_status(self, status: GroupStatus) -> None:
         before, self._status = self._status, status
-        if self._status.group != before.group:
+        if (status.group, _is_spare(status)) != (before.group, _is_spare(before)):
             self._background(self._publish_tag())
         if self._status.leader != before.leader:
             _log.info("%s: raft leader: %s", self._node.name, self._status.leader or "none")
@@ -318,6 +337,7 @@ class Group(Starting):
         self._sessions.end(why)
         await self._engine.close(why)
         self.conflicts = (why,)
+        self.membership.update({})
         self._set_status(GroupStatus(missing=why))
 
     async def _watch_members(self) -> None:
@@ -382,7 +402,8 @@ class Group(Starting):
     def _no_leader_reason(self) -> str:
         if self._status.leader:
             return ""
-        return self._status.missing or "fewer than half of the voters are reachable"
+        why = self._status.missing or self.membership.waiting
+        return why or "fewer than half of the voters are reachable"
 
     def lead(self, name: str, *, timeout: float | None = None) -> Lead:
         """Leads `name` during an `async with` block: no other process of the group leads it at that
@@ -459,6 +480,10 @@ def check_job(job: object) -> None:
     """Rejects a job that is not callable, before anything is written."""
     if not callable(job):
         raise ArgumentError(f"job must be a function, not {job!r}: give `job`, not `job()`")
+
+
+def _is_spare(status: GroupStatus) -> bool:
+    return bool(status.voters and status.missing)
 
 
 def _encoded(keys: tuple[bytes, ...]) -> list[str]:

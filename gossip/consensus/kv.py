@@ -22,8 +22,9 @@ MAP_BYTES_MAX = 256 << 20
 """Maximum size of all keys and values together, as in the engine."""
 LOCKS_PER_PAGE = 200
 
-_SEEK = {"seek": 7.0}
+SEEK_SECONDS = 7.0
 """Seconds to search for a leader before a request of a Consul client fails."""
+_SEEK = {"seek": SEEK_SECONDS}
 
 Verb: TypeAlias = Literal[
     "set", "cas", "lock", "unlock", "get", "get-tree", "delete", "delete-tree", "delete-cas",
@@ -116,8 +117,8 @@ class KV:
         index of their last change.
 
         With `names`, the rows of a tree have no values. To wait for a change, pass the index of an
-        earlier read as `after`: the call then blocks for up to `wait` seconds. With `stale`, it
-        reads the local replica, which works even without a leader.
+        earlier read as `after`: the call then blocks for up to `wait` seconds. With `stale`, any
+        replica may answer, even without a leader.
         """
         wanted = {"key": key, "tree": tree, "names": names, "after": after, "stale": stale}
         found = await self._requests.watch("look", wait, **wanted, **_SEEK)
@@ -186,15 +187,18 @@ class KV:
         await self._requests.write("end", session=session, **_SEEK)
 
     async def sessions(
-        self, *, after: int = 0, wait: float = 0.0, stale: bool = False
+        self, *, after: int = 0, wait: float = 0.0, stale: bool = False, only: str | None = None
     ) -> tuple[list[OpenSession], int]:
         """Returns the client sessions of all members, and the index of their last change.
 
-        The arguments are those of `read`.
+        With `only`, it returns at most the session with that ID. The other arguments are those of
+        `read`.
         """
-        found = await self._requests.watch("sessions", wait, after=after, stale=stale, **_SEEK)
+        wanted = {"after": after, "stale": stale, "session": only}
+        found = await self._requests.watch("sessions", wait, **wanted, **_SEEK)
         rows = [_session(row) for row in found["sessions"] if row.get("created")]
-        return rows, found["index"]
+        # An older engine returns all sessions.
+        return [row for row in rows if only in (None, row.id)], found["index"]
 
     async def backup(self, *, stale: bool = False) -> AsyncIterator[dict[str, Any]]:
         """Yields a point-in-time backup of all keys and client sessions, in pages for `restore`.

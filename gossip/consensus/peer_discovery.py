@@ -1,14 +1,16 @@
 """Discovers the Raft servers of a group, and their addresses, through gossip.
 
-Each server advertises `port id group` in a tag of its node that is hidden from users.
+Each server advertises `port id group` in a tag of its node that is hidden from users. A second
+tag marks a spare, so that a node without an engine can count the voters.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from gossip import (
     Address,
+    ArgumentError,
     Event,
     Member,
     MemberFailed,
@@ -25,6 +27,7 @@ from gossip.events import InternalUpdate
 
 CHANGES = MemberJoined, MemberUpdated, InternalUpdate, MemberFailed, MemberLeft, MemberReaped
 NO_GROUP = "-"
+SPARE_MARK = f"0 {'0' * 16} {NO_GROUP}"  # in the form that every release hides from users
 
 
 def tag_of(port: int, server: str, group: str) -> str:
@@ -46,14 +49,30 @@ def peer_of(member: Member, tag: str) -> dict[str, object] | None:
     }
 
 
+def spare_tag(tag: str) -> str:
+    return f"{tag}-spare"
+
+
 def describe_lost_quorum(members: Iterable[Member], tag: str) -> str:
-    """Describes the missing servers if the group has lost its quorum; otherwise returns ""."""
-    found = [(member.name, peer_of(member, tag)) for member in members]
-    away = [name for name, peer in found if peer and peer["group"] and not peer["alive"]]
-    left = sum(bool(peer and peer["group"] and peer["alive"]) for _, peer in found)
+    """Like `describe_voters`, for a node that knows the group only from gossip."""
+    voters = [
+        (member.name, bool(peer["alive"]))
+        for member in members
+        if (peer := peer_of(member, tag)) and peer["group"] and not peer_of(member, spare_tag(tag))
+    ]
+    return describe_voters(voters)
+
+
+def describe_voters(voters: Sequence[tuple[str, bool]]) -> str:
+    """Names the missing voters if the group has lost its quorum; otherwise returns "".
+
+    voters: the name of each, and whether it is alive.
+    """
+    away = sorted(name for name, is_alive in voters if not is_alive)
+    left = len(voters) - len(away)
     if len(away) < max(left, 1):
         return ""
-    return f"{left} of {left + len(away)} agents with --raft are left; missing: {', '.join(away)}"
+    return f"{left} of {len(voters)} voters are left; missing: {', '.join(away)}"
 
 
 class Servers:
@@ -97,7 +116,16 @@ class Servers:
             self._by_name[member.name] = peer
 
 
-async def set_tag(node: Node, tag: str, value: str | None) -> None:
-    """Sets one tag of a node, or removes it if `value` is None. Other tags are unchanged."""
-    if internal_tags(node.local_member.meta).get(tag) != value:
-        await node.update_tags({tag: value})
+async def set_tag(node: Node, tag: str, value: str | None, *, is_spare: bool = False) -> None:
+    """Sets a server's tag, or removes it if `value` is None. The user's tags are unchanged."""
+
+    async def update(mark: str | None) -> None:
+        present = internal_tags(node.local_member.meta)
+        wanted = {tag: value, spare_tag(tag): mark}
+        if changed := {name: text for name, text in wanted.items() if present.get(name) != text}:
+            await node.update_tags(changed)
+
+    try:
+        await update(SPARE_MARK if value and is_spare else None)
+    except ArgumentError:  # the tags are too long, and only `gossip doctor` reads the mark
+        await update(None)

@@ -109,10 +109,13 @@ class RaftComponent(Component):
                 port=config.raft_port,
                 tag=GROUP_TAG,
                 standby=False,
+                voter=config.raft_voter,
             )
         except gossip.consensus.EngineError as error:
             raise gossip.ConfigError({"raft": str(error)}) from None
         self._group.presence.grace = config.agent_grace
+        if config.raft_voter and not config.raft_preferred:
+            self._group.membership.role = "fallback"
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:

@@ -16,6 +16,7 @@ import gossip
 from gossip._util.text import printable
 from gossip.agent.component import Context
 from gossip.catalog import Health, Services
+from gossip.consensus.membership import failure_tolerance
 
 SERVICES_MAX = 100
 """Per-service series are omitted if the pool has more services than this."""
@@ -66,6 +67,13 @@ class AgentCollector(Collector):
             yield _gauge("raft_leader", "Whether this agent leads Raft.", leads)
             text = "Whether this agent is in touch with a majority, which has a leader."
             yield _gauge("raft_majority", text, bool(status.leader))
+            text = "Whether this agent has met another Raft group, or has stopped in favor of one."
+            yield _gauge("raft_conflict", text, bool(context.group.conflicts))
+            if servers := context.group.membership.servers:
+                voters = sum(each.voter for each in servers)
+                yield _gauge("raft_voters", "Voters of the Raft group, alive or not.", voters)
+                text = "How many more voters may fail; negative if the majority is lost."
+                yield _gauge("raft_failure_tolerance", text, failure_tolerance(servers))
         try:
             yield from _node_metrics(context)
         except gossip.StateError:  # the node is not running

@@ -39,6 +39,7 @@ CONSUL: Mapping[str, str] = {
     "serf_lan_allowed_cidrs": "cidrs_allowed",
     "default_intention_policy": "default_intention",
     "log_json": "log_format",
+    "server": "raft_preferred",
 }
 
 CONVERTERS: Mapping[str, Callable[[Any], object]] = {
@@ -47,6 +48,7 @@ CONVERTERS: Mapping[str, Callable[[Any], object]] = {
     "disable_name_resolution": lambda disabled: not disabled,
     "skip_leave_on_interrupt": lambda skipped: not skipped,
     "log_json": lambda wanted: "json" if wanted else "text",
+    "server": lambda is_server: str(is_server).lower() not in ("false", "0"),
 }
 """Converters for the values whose format differs from ours."""
 
@@ -63,6 +65,8 @@ UNSUPPORTED: Mapping[str, str] = {
     key: remedy
     for remedy, keys in {
         "give seeds": "discover mdns",
+        "give raft and raft_expect": "bootstrap bootstrap_expect",
+        "give raft and raft_voter": "server",
         "give bind": "interface serf_lan",
         "give advertise": "advertise_addr_ipv4 advertise_addr_ipv6 advertise_addrs",
         "give tags": "node_meta",
@@ -85,7 +89,7 @@ UNSUPPORTED: Mapping[str, str] = {
         "": """
             acl_agent_master_token acl_agent_token acl_down_policy acl_enable_key_list_policy
             acl_master_token acl_replication_token acl_token acl_ttl advertise_reconnect_timeout
-            ae_interval alt_domain auto_reload_config autopilot bootstrap bootstrap_expect cache
+            ae_interval alt_domain auto_reload_config autopilot cache
             check_deregister_interval_min check_output_max_size check_reap_interval
             check_update_interval cloud connect default_query_time
             disable_anonymous_signature disable_host_node_id
@@ -96,15 +100,15 @@ UNSUPPORTED: Mapping[str, str] = {
             locality max_query_time node_id non_voting_server partition peering performance
             pid_file primary_datacenter primary_gateways primary_gateways_interval raft_logstore
             raft_protocol raft_snapshot_interval raft_snapshot_threshold raft_trailing_logs
-            read_replica recursor recursors reporting request_limits rpc segment segments server
+            read_replica recursor recursors reporting request_limits rpc segment segments
             server_name server_rejoin_age_max session_ttl_min snapshot_agent tagged_addresses
             tls_cipher_suites tls_min_version tls_prefer_server_cipher_suites translate_wan_addrs
             unix_sockets use_streaming_backend xds acl_enforce_version_8 raft_boltdb""",
     }.items()
     for key in keys.split()
 }
-"""Unsupported keys, each with a remedy if there is one. The keys in `BLOCKS` are unsupported only
-in our TOML files; in Consul's files, they are translated."""
+"""Unsupported keys, each with a remedy if there is one. `server` and the keys in `BLOCKS` are
+unsupported only in our TOML files; in Consul's files, they are translated."""
 
 ERRORS_MAX = 50
 """Stop reading a file after this many errors, because finding a "did you mean" suggestion for each
@@ -168,7 +172,7 @@ def translate_settings(
                 diagnostics.errors[location] = (
                     f"protects Consul's agents and does nothing here: {advice}"
                 )
-        elif key in meaningless and (file.is_foreign or key not in ALL):
+        elif key in meaningless and key not in names and (file.is_foreign or key not in ALL):
             disabled = _disabled_servers(key, value)
             yield from ((name, "off", location) for name in disabled)
             if "http" in disabled:

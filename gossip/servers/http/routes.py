@@ -49,7 +49,7 @@ _NEEDS_RAFT = "needs a majority that agrees: start the agents with --raft"
 _NO_MESH = "is not supported: it is for Envoy, and for parts of Consul's mesh that this agent lacks"
 _EDITION = "is not supported: it is for Consul Enterprise"
 UNSUPPORTED: Mapping[str, str] = {
-    **dict.fromkeys(("session/", "txn"), _NEEDS_RAFT),
+    **dict.fromkeys(("session/", "txn", "operator/raft/configuration"), _NEEDS_RAFT),
     **dict.fromkeys(
         ("acl/", "agent/token/"),
         "is not supported: an agent reads its full, read-only and service tokens from files",
@@ -61,7 +61,7 @@ UNSUPPORTED: Mapping[str, str] = {
         "is not supported, as there are no prepared queries: use health/service/",
     ),
     "coordinate/": "is not supported: nodes measure their distances themselves",
-    "operator/": "is not supported: there are no servers to manage",
+    "operator/": "is not supported: the Raft group adds and removes its servers itself",
     **dict.fromkeys(("partition", "partition/", "namespace/", "namespaces"), _EDITION),
     **dict.fromkeys(
         (

@@ -19,7 +19,7 @@ from gossip.catalog.schema_validation import Dialect, parse_object
 from gossip.consensus import Group
 from gossip.consensus.engine_requests import SessionEnded
 from gossip.consensus.errors import StepsRefused
-from gossip.consensus.kv import KV, OpenSession, Row, Step
+from gossip.consensus.kv import KV, SEEK_SECONDS, OpenSession, Row, Step
 from gossip.servers.http import params
 from gossip.servers.http.handler_types import (
     Handler,
@@ -104,8 +104,8 @@ async def _put(pool: HandlerContext, request: Request) -> bool:
     step = Step(verb, key, value, flags, index, session)
     done = await _try_step(_group(pool).kv, step)
     if not done and way == "acquire":
-        sessions, _ = await _group(pool).kv.sessions()
-        if session not in {each.id for each in sessions}:
+        sessions, _ = await _group(pool).kv.sessions(only=session)
+        if not sessions:
             raise HTTPError(500, f"invalid session {session[:100]!a}: it has ended")
     return done
 
@@ -233,18 +233,18 @@ async def _renew(pool: HandlerContext, request: Request) -> Any:
         await keys.renew(request.rest)
     except SessionEnded:
         raise HTTPError(404, f"Session id {request.rest[:100]!a} not found") from None
-    return [_session(each) for each in (await keys.sessions())[0] if each.id == request.rest]
+    return [_session(each) for each in (await keys.sessions(only=request.rest))[0]]
 
 
-def _session_list_handler(fits: Callable[[OpenSession, str], bool]) -> Handler:
+def _session_list_handler(*, by_id: bool = False, by_node: bool = False) -> Handler:
     async def answer(pool: HandlerContext, request: Request) -> Reply:
-        stale = flag(request.query, "stale")
+        stale, only = flag(request.query, "stale"), request.rest if by_id else None
 
         async def fetch(after: int, wait: float) -> tuple[list[OpenSession], int]:
-            return await _group(pool).kv.sessions(after=after, wait=wait, stale=stale)
+            return await _group(pool).kv.sessions(after=after, wait=wait, stale=stale, only=only)
 
         sessions, index = await _block_until_changed(request, fetch)
-        found = [_session(each) for each in sessions if fits(each, request.rest)]
+        found = [_session(each) for each in sessions if not by_node or each.member == request.rest]
         return to_reply(found, index=index)
 
     return answer
@@ -283,6 +283,29 @@ async def _peers(pool: HandlerContext, request: Request) -> list[str]:
     return [_address(pool, name) for name in _group(pool).status.voters]
 
 
+async def _configuration(pool: HandlerContext, request: Request) -> dict[str, Any]:
+    """Lists the voters and the spares with a replica. The addresses are those of `status/peers`,
+    because scripts compare them."""
+    group = _group(pool)
+    if not flag(request.query, "stale"):
+        await group.wait_for_leader(timeout=SEEK_SECONDS)
+    if group.status.voters and not group.membership.servers:
+        raise HTTPError(501, "this Raft engine is too old to list its servers: update gossip-raft")
+    servers = [
+        {
+            "ID": each.id,
+            "Node": to_jsonable(each.name),
+            "Address": _address(pool, each.name),
+            "Leader": each.leader,
+            "ProtocolVersion": "3",
+            "Voter": each.voter,
+            "LastIndex": each.index,
+        }
+        for each in await group.membership.fetch_servers()
+    ]
+    return {"Servers": servers, "Index": 0}
+
+
 def with_leader_error(act: Handler) -> Handler:
     """Wraps a handler, so that a timeout becomes the "No cluster leader" that clients look for."""
 
@@ -301,9 +324,10 @@ _ROUTES: Mapping[str, Mapping[str, Handler]] = {
     "session/create": {"PUT": _create},
     "session/destroy/": {"PUT": _destroy},
     "session/renew/": {"PUT": _renew},
-    "session/info/": {"GET": _session_list_handler(lambda session, id: session.id == id)},
-    "session/node/": {"GET": _session_list_handler(lambda session, node: session.member == node)},
-    "session/list": {"GET": _session_list_handler(lambda session, _: True)},
+    "session/info/": {"GET": _session_list_handler(by_id=True)},
+    "session/node/": {"GET": _session_list_handler(by_node=True)},
+    "session/list": {"GET": _session_list_handler()},
+    "operator/raft/configuration": {"GET": _configuration},
     "status/leader": {"GET": _leader},
     "status/peers": {"GET": _peers},
 }

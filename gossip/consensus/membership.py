@@ -1,0 +1,69 @@
+"""This member's role in its Raft group, and the group's servers as an operator sees them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, Literal, TypeAlias
+
+from gossip.consensus.engine_requests import Requests
+
+Role: TypeAlias = Literal["server", "fallback", "client"]
+"""A fallback votes only while no server can, and a client never gets a vote."""
+
+QUERY_TIMEOUT = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class Server:
+    """A voter, or a spare with a replica.
+
+    Attributes:
+        healthy: whether gossip reports it alive. The leader also requires that its engine answers.
+        index: the index of its last log entry; 0 if unknown.
+    """
+
+    id: str
+    name: str
+    voter: bool
+    leader: bool
+    healthy: bool
+    index: int = 0
+
+
+class Membership:
+    """What an agent sets and reads, as `group.membership`.
+
+    Attributes:
+        role: takes effect when the engine starts.
+        restarting: whether this member keeps its vote when the group closes.
+        servers: as this member's engine last reported them; empty with an engine before 0.9.0.
+        has_data: whether this member's folder has, or had, a replica.
+        waiting: why the group has no leader, and what helps.
+    """
+
+    def __init__(self, requests: Requests, role: Role) -> None:
+        self._requests = requests
+        self.role = role
+        self.restarting = False
+        self.servers: Sequence[Server] = ()
+        self.has_data = False
+        self.waiting = ""
+
+    def update(self, state: dict[str, Any]) -> None:
+        self.servers = [Server(**each) for each in state.get("servers", ())]
+        self.has_data = state.get("has_data", False)
+        self.waiting = state.get("waiting", "")
+
+    async def fetch_servers(self) -> Sequence[Server]:
+        """Returns the servers as the leader sees them, or without a leader as this member does."""
+        if not self.servers:
+            return ()
+        found = await self._requests.call("servers", {}, QUERY_TIMEOUT)
+        return [Server(**each) for each in found or ()]
+
+
+def failure_tolerance(servers: Sequence[Server]) -> int:
+    """How many more voters may fail. It is negative if the majority is lost."""
+    voters = [each for each in servers if each.voter]
+    return sum(each.healthy for each in voters) - (len(voters) // 2 + 1)

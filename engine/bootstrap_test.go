@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 )
 
@@ -136,4 +137,24 @@ func TestFourServersNeverFoundTwoGroupsOfThree(t *testing.T) {
 			t.Fatalf("seed %d: %d groups when all see each other", seed, len(founders))
 		}
 	}
+}
+
+func TestAFounderAsksAllServersAndASpareOfAGroupRefuses(t *testing.T) {
+	for _, used := range [][]string{nil, {"other"}} {
+		w := newWorld(1, 6)
+		w.healed = true
+		w.cut()
+		w.servers[5].ident.Used = used
+		w.servers[0].try(w.peers(0), 3, reliableCaller{caller{w, 0}})
+		founder, last := w.servers[0].identity(), w.servers[5].identity()
+		if (len(founder.Members) == 3) != (used == nil) || (last.Word == founder.ID) != (used == nil) {
+			t.Fatal(founder, last)
+		}
+	}
+}
+
+type reliableCaller struct{ caller }
+
+func (c reliableCaller) requestPledge(to peer, p pledgeRequest) (pledgeResponse, error) {
+	return c.servers[slices.IndexFunc(c.servers, func(s *bootstrapper) bool { return s.id == to.ID })].handlePledge(p)
 }

@@ -1,6 +1,9 @@
 package main
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 func TestExactlyOneOfTwoClonesWins(t *testing.T) {
 	for name, pair := range map[string][2]serverStatus{
@@ -15,7 +18,7 @@ func TestExactlyOneOfTwoClonesWins(t *testing.T) {
 }
 
 func TestAServerKeepsItsAddressWhileASecondMemberAnnouncesItsID(t *testing.T) {
-	n := &network{bootstrapper: &bootstrapper{id: "own"}, peers: map[string]peer{}}
+	n := &network{bootstrapper: &bootstrapper{id: "own"}, peers: map[string]peer{}, listed: map[string]time.Time{}}
 	original, clone := peer{ID: "x", Name: "b", Alive: true}, peer{ID: "x", Name: "c", Alive: true}
 	failed := peer{ID: "x", Name: "b"}
 	for _, step := range []struct {

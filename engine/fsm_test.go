@@ -15,6 +15,7 @@ type history struct {
 	t     *testing.T
 	fsm   *fsm
 	index uint64
+	term  uint64
 }
 
 func (h *history) add(c command) result {
@@ -24,7 +25,7 @@ func (h *history) add(c command) result {
 		h.t.Fatal(err)
 	}
 	h.index++
-	return h.fsm.Apply(&raft.Log{Index: h.index, Data: data}).(result)
+	return h.fsm.Apply(&raft.Log{Index: h.index, Term: h.term, Data: data}).(result)
 }
 
 func begin(t *testing.T) *history { return &history{t: t, fsm: newFSM()} }

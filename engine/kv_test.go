@@ -170,3 +170,14 @@ func TestASessionOfAClientLivesForTwiceItsTTL(t *testing.T) {
 		}
 	}
 }
+
+func TestAQueryForOneSessionReturnsNoOther(t *testing.T) {
+	h := begin(t)
+	h.add(command{Op: "open", Session: "a"})
+	h.add(command{Op: "open", Session: "b"})
+	for only, wanted := range map[string]int{"": 2, "b": 1, "c": 0} {
+		if found := h.fsm.listSessions(only).Sessions; len(found) != wanted {
+			t.Fatal(only, found)
+		}
+	}
+}

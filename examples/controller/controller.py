@@ -9,6 +9,8 @@ leads: another goes on. README.md says which engine does what.
 """
 
 import asyncio
+import os
+import stat
 import sys
 import time
 from pathlib import Path
@@ -25,8 +27,6 @@ class Controller:
         self.node = node
         self.group = group
         self.ledger = ledger
-        self.running = asyncio.Event()
-        self.running.set()
 
     async def schedule(self) -> None:
         """Raft: only who leads works, and whoever leads next has a larger fence."""
@@ -35,12 +35,13 @@ class Controller:
                 async with self.group.lead("scheduler") as lead:
                     print(f"leads with fence {lead.fence}", flush=True)
                     await self.work(lead.fence)
-            except (gossip.consensus.LeadLost, Refused) as lost:
+            except (gossip.consensus.LeadLost, gossip.TimeoutExpired, Refused) as lost:
                 print(f"follows: {lost}", flush=True)
 
     async def work(self, fence: int) -> None:
         ledger, name = self.ledger, self.node.name
         while True:
+            await self.wait_while_paused()
             second = int(time.time())
             for missed, _ in await asyncio.to_thread(ledger.take_over, second, fence, name):
                 print(f"{missed} was missed", flush=True)
@@ -48,38 +49,48 @@ class Controller:
                 await self.job(second)
                 await asyncio.to_thread(ledger.end, second, fence)
             await asyncio.sleep(second + 1 - time.time())
-            await self.running.wait()
+
+    async def wait_while_paused(self) -> None:
+        """Raft: the pause is a key of the map, so it outlives each leader and each restart."""
+        async for entry in self.group.map.watch("paused"):
+            if entry is None:
+                return
 
     async def job(self, second: int) -> None:
         """What the service is for."""
         print(f"{second} done", flush=True)
 
-    async def obey(self) -> None:
-        """Gossip: a command to all goes to all, whoever leads."""
-        events = self.node.events(gossip.UserEvent, gossip.MemberFailed, snapshot=False)
-        async for event in events:
-            match event:
-                case gossip.UserEvent("pause"):
-                    self.running.clear()
-                case gossip.UserEvent("resume"):
-                    self.running.set()
-                case gossip.MemberFailed(member):
-                    print(f"{member.name} has failed", flush=True)
+    async def report_failures(self) -> None:
+        """Gossip: every instance learns of a crash, whoever leads."""
+        async for event in self.node.events(gossip.MemberFailed, snapshot=False):
+            print(f"{event.member.name} has failed", flush=True)
 
     async def listen(self) -> None:
-        """What is typed here."""
+        """Reads commands from a terminal or a pipe. A service has neither."""
+        if sys.stdin is None or not (sys.stdin.isatty() or stat.S_ISFIFO(os.fstat(0).st_mode)):
+            return
         lines = asyncio.StreamReader()
         loop = asyncio.get_running_loop()
         await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
         async for line in lines:
-            match line.decode().strip():
-                case "pause" | "resume" as command:
-                    self.node.send_event(command)
-                case "who":
-                    members = ", ".join(member.name for member in self.node.alive())
-                    async for holder in self.group.holders("scheduler"):
-                        print(f"{holder.member} leads; alive: {members}", flush=True)
-                        break
+            try:
+                await self.execute(line.decode(errors="replace").strip())
+            except gossip.TimeoutExpired as error:
+                print(f"try again: {error}", flush=True)
+
+    async def execute(self, command: str) -> None:
+        match command:
+            case "pause":
+                await self.group.map.set("paused", b"")
+                print("paused", flush=True)
+            case "resume":
+                await self.group.map.delete("paused")
+                print("resumed", flush=True)
+            case "who":
+                members = ", ".join(member.name for member in self.node.alive())
+                async for holder in self.group.holders("scheduler"):
+                    print(f"{holder.member} leads; alive: {members}", flush=True)
+                    break
 
 
 async def main(name: str, bind: str, folder: str, *seeds: str) -> None:
@@ -91,7 +102,7 @@ async def main(name: str, bind: str, folder: str, *seeds: str) -> None:
         asyncio.TaskGroup() as tasks,
     ):
         controller = Controller(node, group, Ledger(place / "ledger.db"))
-        for part in (controller.schedule, controller.obey, controller.listen):
+        for part in (controller.schedule, controller.report_failures, controller.listen):
             tasks.create_task(part())
 
 

@@ -217,7 +217,9 @@ class Engine:
         assert server is not None
         group, leader = server.group, server.group and server.group.leader_for(server)
         missing = f"{1 + len(server.peers)} of {self._settings['expect']} servers are there"
-        if group is not None:
+        if group is None and server.is_client:
+            missing = "this member is a client, and waits for members that may vote"
+        elif group is not None:
             kind = "client" if server.is_client else "spare"
             missing = "" if server in group.voters else f"this member is a {kind}"
         state = {

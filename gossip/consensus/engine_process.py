@@ -87,6 +87,7 @@ class Engine:
         self._closed = ""  # the reason, once closed
         self._full = False
         self._can_leave = False  # engines before 0.9.0 cannot
+        self._leaves = False
         self._supervisor: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -192,7 +193,7 @@ class Engine:
     async def _wait_for_exit(self) -> None:
         """Waits until the engine has died."""
         assert self._client is not None
-        await self._client.ended
+        await asyncio.shield(self._client.ended)  # `close` cancels this task, then sends a request
         self._ready.clear()
         self._on_died()
         _log.error("%s: the engine died: %s", self._name, await self._exit_reason())
@@ -220,12 +221,11 @@ class Engine:
         With `leave`, the engine passes its vote to a spare before it exits.
         """
         await cancel_and_wait(self._supervisor)
-        leaves = False
         try:
-            leaves = leave and await self._announce_leave()
+            self._leaves = self._leaves or (leave and await self._announce_leave())
         finally:
-            await self._stop(HANDOVER_TIMEOUT if leaves else None)
-        if leaves and self._stderr is not None and (failure := await self._stderr):
+            await self._stop()
+        if self._leaves and self._stderr is not None and (failure := await self._stderr):
             _log.warning("%s: %s", self._name, printable(failure.decode(errors="replace").strip()))
         self._closed = why
         self._ready.set()  # wakes requests that are waiting for an engine
@@ -241,14 +241,15 @@ class Engine:
             return False
         return True
 
-    async def _stop(self, timeout: float | None = None) -> None:
+    async def _stop(self) -> None:
         self._ready.clear()
         if self._client is not None:
             await self._client.close()
         if self._process is None:
             return
+        timeout = HANDOVER_TIMEOUT if self._leaves else EXIT_TIMEOUT
         try:
-            await asyncio.wait_for(self._process.wait(), timeout or EXIT_TIMEOUT)
+            await asyncio.wait_for(self._process.wait(), timeout)
         except TimeoutError:
             self._process.kill()
             await self._process.wait()

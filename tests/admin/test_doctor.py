@@ -24,7 +24,7 @@ from gossip.cli._output import Output
 from gossip.cli.doctor import report
 from gossip.cli.doctor.seed import interpret as judge_seed
 from gossip.cli.main import main
-from gossip.consensus.peer_discovery import describe_lost_quorum, tag_of
+from gossip.consensus.peer_discovery import SPARE_MARK, describe_lost_quorum, tag_of
 from gossip.members import in_batches
 from gossip.rpc import Checkup, Client, Path, PoolMember, Why
 from tests.support import nodes
@@ -242,6 +242,10 @@ def test_half_of_a_group_is_no_majority(left: int, away: int, is_lost: bool) -> 
     statuses = [gossip.Status.ALIVE] * left + [gossip.Status.FAILED] * away
     members = [gossip.Member("a", DB, meta=meta, status=status) for status in statuses]
     assert bool(describe_lost_quorum(members, "raft")) == is_lost
+    spare = encode_tags({"raft": tag_of(4000, "3" * 16, "2" * 16), "raft-spare": SPARE_MARK})
+    for status in gossip.Status.ALIVE, gossip.Status.FAILED:  # spares do not count
+        spares = [gossip.Member("b", DB, meta=spare, status=status)] * 5
+        assert bool(describe_lost_quorum(members + spares, "raft")) == is_lost
 
 
 def test_what_nobody_could_be_asked_about_is_not_called_well() -> None:

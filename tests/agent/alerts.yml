@@ -19,6 +19,9 @@ tests:
       - {series: 'gossip_health_score{job="p", instance="a"}', values: 5x30}
       - {series: 'gossip_kernel_drops_total{job="p", instance="a"}', values: 0+9x30}
       - {series: 'gossip_raft_majority{job="p", instance="a"}', values: 0x30}
+      - {series: 'gossip_raft_voters{job="p", instance="a"}', values: 3x30}
+      - {series: 'gossip_raft_failure_tolerance{job="p", instance="a"}', values: 0x30}
+      - {series: 'gossip_raft_conflict{job="p", instance="a"}', values: 1x30}
       - {series: 'gossip_raft_majority{job="p", instance="b"}', values: 0x30}
       - {series: 'gossip_agent_write_successful{job="p", instance="a"}', values: 0x30}
       - {series: 'gossip_agent_reload_successful{job="p", instance="a"}', values: 0x30}
@@ -38,6 +41,8 @@ tests:
           - {labels: '{alertname="GossipServiceDown"}', value: 1}
           - {labels: '{alertname="GossipServicesDown"}', value: 1}
           - {labels: '{alertname="GossipNoMajority"}', value: 1}
+          - {labels: '{alertname="GossipNoFailureTolerance"}', value: 1}
+          - {labels: '{alertname="GossipTwoRaftGroups"}', value: 1}
           - {labels: '{alertname="GossipPoolSplit"}', value: 1}
           - {labels: '{alertname="GossipMemberFailed"}', value: 1}
           - {labels: '{alertname="GossipUdpBlocked"}', value: 1}
@@ -71,6 +76,10 @@ tests:
       - {series: 'gossip_members{job="p", instance="a", status="alive"}', values: 1x30}
       - {series: 'gossip_members{job="p", instance="a", status="failed"}', values: 0x30}
       - {series: 'gossip_raft_majority{job="p", instance="a"}', values: 1x30}
+      - {series: 'gossip_raft_voters{job="p", instance="a"}', values: 1x30}
+      - {series: 'gossip_raft_failure_tolerance{job="p", instance="a"}', values: 0x30}
+      - {series: 'gossip_raft_conflict{job="p", instance="a"}', values: 0x30}
+      - {series: 'gossip_raft_leader{job="p", instance="a"}', values: 1x30}
       - {series: 'gossip_raft_majority{job="p", instance="b"}', values: 0x30}
       - {series: 'gossip_agent_write_successful{job="p", instance="a"}', values: 1x30}
       - {series: 'gossip_agent_reload_successful{job="p", instance="a"}', values: 1x30}

@@ -51,6 +51,14 @@ async def test_services_checks_keys_and_files_have_metrics(tmp_path, monkeypatch
             await context.group.wait_for_leader()
             found = read(registry)
             assert (found["gossip_raft_majority"], found["gossip_raft_leader"]) == (1, leads)
+        assert found["gossip_raft_conflict"] == 0
+        kinds = [(True, True)] * 4 + [(True, False), (False, True)]
+        server = {"id": "1", "name": "b", "leader": False}
+        state["servers"] = [{**server, "voter": votes, "healthy": up} for votes, up in kinds]
+        await context.group._engine.call("elect", {**state, "leader": "a", "conflicts": ["c"]})
+        found = read(registry)
+        names = "voters", "failure_tolerance", "conflict"
+        assert [found[f"gossip_raft_{name}"] for name in names] == [5, 1, 1]
 
         with monkeypatch.context() as patched:
             patched.setattr(json, "dump", no_room)

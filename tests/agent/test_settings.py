@@ -172,12 +172,18 @@ def test_the_json_of_a_serf_agent_is_understood(tmp_path: Path) -> None:
 
 
 def test_keys_that_mean_nothing_here_are_a_warning(tmp_path: Path) -> None:
-    text = '{\n "bind_addr": "127.0.0.1",\n "statsd_addr": "x",\n "server": true\n}'
+    text = '{\n "bind_addr": "127.0.0.1",\n "statsd_addr": "x",\n "bootstrap": true\n}'
     settings = read(saved(tmp_path, text, "c.json"))
     assert settings.values == {"bind": "127.0.0.1"}
     one, two = settings.warnings
     assert "c.json, line 3: statsd_addr does nothing here: metrics_addr serves Prometheus" in one
-    assert "c.json, line 4: server does nothing here" in two
+    assert "c.json, line 4: bootstrap does nothing here" in two
+
+
+@pytest.mark.parametrize(("given", "preferred"), [("true", True), ("false", False)])
+def test_consuls_server_is_only_a_preference_for_a_vote(tmp_path, given, preferred):
+    agent = read(saved(tmp_path, f'{{"server": {given}}}', "c.json")).agent
+    assert (agent.raft_voter, agent.raft_preferred) == (True, preferred)
 
 
 def test_a_log_file_is_a_setting_of_our_files_and_does_nothing_in_those_of_consul(

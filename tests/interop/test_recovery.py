@@ -16,7 +16,9 @@ from tests.interop.lab.agents import process
 from tests.support.http_client import ask
 from tests.support.manual import blocks
 
-SAVE, RESTORE, TAKE_OVER, RECOVER, UNDO = (each.text for each in blocks("sh", "docs/recovery.md"))
+SAVE, RESTORE, TAKE_OVER, RECOVER, UNDO, *_ = (
+    each.text for each in blocks("sh", "docs/recovery.md")
+)
 
 
 class Typing(Agent):

@@ -151,3 +151,31 @@ async def test_a_job_whose_process_crashed_is_unfinished(world):
     world.crash(hosts[2])
     with pytest.raises(Unfinished, match="web-2 began 'migrate'"):
         await groups["web-0"].once("migrate", print)
+
+
+@gossip.sim.test(seeds=2)
+async def test_voters_that_shut_down_together_pass_their_votes_to_spares(world):
+    _, groups = await grouped(world, 6)
+    voters = groups["web-0"].status.voters
+    await groups["web-0"].map.set("a", b"1")
+    await asyncio.gather(*(groups.pop(name).close() for name in voters))
+    for group in groups.values():
+        assert (await group.map.get("a", timeout=2)).value == b"1"
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_client_neither_founds_a_group_nor_gets_a_vote(world):
+    async with (
+        gossip.Node("client") as node,
+        Group(node, directory="client", expect=1, voter=False) as client,
+    ):
+        with pytest.raises(gossip.TimeoutExpired):
+            await client.map.get("a", timeout=5)
+        async with (
+            gossip.Node("server", seeds=[str(node.address)]) as other,
+            Group(other, directory="server", expect=1),
+        ):
+            await client.map.set("a", b"1")
+        with pytest.raises(gossip.TimeoutExpired):
+            await client.map.get("a", timeout=20)
+        assert client.status.voters == ("server",)

@@ -94,23 +94,27 @@ async def test_a_worker_that_crashed_gets_no_more_jobs(world):
 @gossip.sim.test(seeds=2)
 async def test_the_controller_outlives_a_stalled_leader_and_obeys(world, tmp_path):
     code = example("controller/controller.py")
-    ledger = code["Ledger"](tmp_path / "ledger.db")
+    ledger, controllers = code["Ledger"](tmp_path / "ledger.db"), {}
 
     async def control(name):
         async with gossip.Node(name) as node, Group(node, directory="raft") as group:
-            controller = code["Controller"](node, group, ledger)
-            await asyncio.gather(controller.schedule(), controller.obey())
+            controller = controllers[name] = code["Controller"](node, group, ledger)
+            await asyncio.gather(controller.schedule(), controller.report_failures())
 
     hosts = {host.name: host for host in await pool(world, 3, control)}
     await world.until(ledger.rows, step=1)
     first = ledger.rows()[0][3]
     world.stall(hosts[first], 15)
     await asyncio.sleep(20)
-    hosts[first].node.send_event("pause")
+    await controllers[first].execute("pause")
     await asyncio.sleep(2)
     rows = ledger.rows()
-    await asyncio.sleep(10)
+    for host in hosts.values():  # neither a new leader nor a restart ends the pause
+        await world.restart(host)
+        await asyncio.sleep(10)
     assert ledger.rows() == rows
+    await controllers[first].execute("resume")
+    await world.until(lambda: ledger.rows() != rows, step=1)
     assert rows[-1][3] != first
     assert [row[0] for row in rows] == list(range(rows[0][0], rows[-1][0] + 1)), "each second once"
 

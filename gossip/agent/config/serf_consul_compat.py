@@ -154,6 +154,7 @@ def translate_settings(
     names = {**CONSUL, **SERF} if file.is_foreign else {}
     # Two keys mean something else to Consul: `protocol` is its own version, `key_file` a TLS key.
     meaningless = {**UNSUPPORTED, "protocol": ""} if is_consul_file(file) else UNSUPPORTED
+    translated = CONSUL if file.is_foreign else {}
     has_tls = not file.values.keys().isdisjoint(("cert_file", "encrypt"))
     protecting = SECURITY_KEYS | {"key_file"} if has_tls else SECURITY_KEYS
     for key, value in file.values.items():
@@ -172,7 +173,7 @@ def translate_settings(
                 diagnostics.errors[location] = (
                     f"protects Consul's agents and does nothing here: {advice}"
                 )
-        elif key in meaningless and key not in names and (file.is_foreign or key not in ALL):
+        elif key in meaningless and key not in translated and (file.is_foreign or key not in ALL):
             disabled = _disabled_servers(key, value)
             yield from ((name, "off", location) for name in disabled)
             if "http" in disabled:

@@ -83,7 +83,11 @@ class Clients:
 
     async def check_history(self) -> None:
         """What all of them saw fits one order."""
-        with tempfile.NamedTemporaryFile("w") as file:
-            file.writelines(json.dumps(request) + "\n" for request in self.history)
-            file.flush()
-            await go_test(GOSSIP_HISTORY=file.name)
+        await check_linearizable(self.history)
+
+
+async def check_linearizable(history: list[dict[str, Any]]) -> None:
+    with tempfile.NamedTemporaryFile("w") as file:
+        file.writelines(json.dumps(request) + "\n" for request in history)
+        file.flush()
+        await go_test("-run=TestHistory", GOSSIP_HISTORY=file.name)

@@ -49,16 +49,31 @@ class Member:
                 lead = self.leading[name][0] if name else None
                 data = value.encode()
                 return await group.map.set(
-                    key, data, if_version=if_version, lead=lead, timeout=PATIENCE
+                    key, data, if_version=if_version, lead=lead, timeout=seconds or PATIENCE
                 )
             case "get":
-                entry = await group.map.get(key, timeout=PATIENCE)
+                entry = await group.map.get(key, timeout=seconds or PATIENCE)
                 return None if entry is None else [entry.value.decode(), entry.version]
             case "list":
                 return {
                     entry.key: entry.value.decode()
                     for entry in await group.map.list(timeout=PATIENCE)
                 }
+            case "delete":
+                await group.map.delete(key, timeout=PATIENCE)
+            case "stale":
+                rows, _ = await group.kv.read(key, stale=True)
+                return "".join(row.value.decode() for row in rows)
+            case "index":
+                return (await group.kv.read(key, tree=True))[1]
+            case "servers":
+                return [*map(dataclasses.asdict, await group.membership.fetch_servers())]
+            case "fence":
+                async with group.lead("fence", timeout=seconds) as lead:
+                    return lead.fence
+            case "once":
+                async with asyncio.timeout(seconds):
+                    return await group.once(name, lambda: write(event="ran", name=name))
             case "lead":
                 self.task = asyncio.create_task(self.lead(name))
             case "stop":
@@ -93,7 +108,7 @@ async def report_failures(node):
 async def answer(member, number, command):
     try:
         write(reply=number, value=await member.carry_out(**command))
-    except (gossip.GossipError, EngineResponseError) as error:
+    except (gossip.GossipError, EngineResponseError, TimeoutError) as error:
         write(reply=number, error=f"{type(error).__name__}: {error}")
 
 
@@ -102,14 +117,9 @@ async def main():
     lines = asyncio.StreamReader(limit=_LINE_MAX)
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(lines), sys.stdin)
     settings = json.loads(await lines.readline())
-    directory, replace_after = settings.pop("directory"), settings.pop("replace_after", 10.0)
-    expect = settings.pop("expect", 3)
-    async with (
-        gossip.Node(**settings) as node,
-        gossip.consensus.Group(
-            node, directory=directory, expect=expect, replace_after=replace_after
-        ) as group,
-    ):
+    names = settings.keys() & {"directory", "replace_after", "expect", "port", "voter"}
+    options = {name: settings.pop(name) for name in names}
+    async with gossip.Node(**settings) as node, gossip.consensus.Group(node, **options) as group:
         member = Member(node, group)
         tasks = {asyncio.create_task(each) for each in (report(group), report_failures(node))}
         write(event="started", address=str(node.address))

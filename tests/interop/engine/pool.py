@@ -18,6 +18,7 @@ import gossip
 from tests.interop.engine import node
 from tests.interop.lab.addresses import Network
 from tests.interop.lab.child import Child
+from tests.interop.lab.releases import site_of
 
 ROOT = Path(__file__).resolve().parents[3]
 PACKAGES = Path(gossip.__file__).parents[1]  # the nodes see what this does
@@ -29,6 +30,11 @@ WITHIN = 60.0  # a busy machine may hold an election for seconds
 _ELECTED = re.compile(r'election won term="?(\d+)')
 
 
+def engine_site(release: str | None) -> Path:
+    """Where the engine of a release is; None stands for the checkout."""
+    return SITE.with_name(release) if release else SITE
+
+
 class Member(Child):
     """A process with a node and its engine."""
 
@@ -38,19 +44,21 @@ class Member(Child):
         host: str,
         directory: Path,
         inside: Sequence[str] = (),
-        site: Path = SITE,
+        site: Path | None = None,
+        release: str | None = None,
         **settings: Any,
     ) -> None:
         super().__init__(name)
         self.host = host
         self.directory = Path(directory)
         self.inside = inside  # a command that leads into another network, or to another disk
-        self.site = site  # where its engine is
+        self.site = site or engine_site(release)  # where its engine is
+        self.packages = site_of(release) if release else PACKAGES
         self.settings = {"name": name, "bind": f"{host}:7946", "key": KEY, "driver": "thread"}
         self.settings |= {"directory": str(directory), **settings}
 
     async def start(self) -> None:
-        path = f"PYTHONPATH={PACKAGES}:{self.site}"
+        path = f"PYTHONPATH={self.packages}:{self.site}"
         await self.begin(
             [*self.inside, "env", path, sys.executable, str(node.__file__)], self._started
         )
@@ -72,6 +80,12 @@ class Member(Child):
         """The process id of its engine."""
         process: int = (await self.status(lambda status: status["process"]))["process"]
         return process
+
+    async def stop(self) -> None:
+        """An orderly shutdown."""
+        self.write(b'{"do": "shutdown"}')
+        assert await self.ended(2 * WITHIN) == 0
+        await self.close()
 
     async def crash(self) -> None:
         """Kills the engine, and then the process, so that neither can say goodbye."""
@@ -152,10 +166,10 @@ async def gone(process: int) -> None:
             os.close(end)
 
 
-async def go_test(**settings: str) -> None:
+async def go_test(*options: str, **settings: str) -> None:
     """Runs the engine's own tests."""
     go = await asyncio.create_subprocess_exec(
-        *("go", "test", "-buildvcs=false", "."),
+        *("go", "test", "-buildvcs=false", "-trimpath", *options, "."),
         cwd=ENGINE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,

@@ -19,9 +19,11 @@ from tests.interop.lab.addresses import Network
 from tests.interop.lab.process import Process
 
 
-async def start(number: int, network: Network, folder: str) -> Process:
+async def start(number: int, network: Network, folder: str, *, has_input: bool = True) -> Process:
     instance = Process(f"ctl-{number}")
-    seed = network.host(1 if number > 1 else 2)
+    seed = network.host(number - 1 or 2)
+    if not has_input:
+        instance.inside = ["sh", "-c", 'exec "$@" < /dev/null', "sh"]
     program = [sys.executable, controller.__file__, instance.name]
     path = f"PYTHONPATH={PACKAGES}:{SITE}"
     await instance.spawn(["env", path, *program, f"{network.host(number)}:7946", folder, seed])
@@ -100,3 +102,27 @@ async def leaders_killed(alone: int, with_engine: int) -> dict[str, float]:
         "application killed: the next job after, s": max(gaps[False], default=0.0),
         "its engine, too: the next job after, s": max(gaps[True], default=0.0),
     }
+
+
+async def all_replaced(size: int) -> None:
+    """Each instance is replaced by one with an empty folder. The first has no standard input."""
+    async with AsyncExitStack() as stack:
+        network = Network()
+        stack.callback(network.close)
+        folder = stack.enter_context(tempfile.TemporaryDirectory())
+        instances: dict[str, Process] = {}
+        stack.push_async_callback(close, instances)
+        for number in range(1, 2 * size + 1):
+            new = await start(number, network, folder, has_input=number > 1)
+            instances[new.name] = new
+            if number >= 3:
+                await answered(new)
+            if old := instances.get(f"ctl-{number - size}"):
+                old.signal(signal.SIGTERM)
+                await old.ended(WITHIN)
+        await one_more_job([*instances.values()][size:])
+        seconds, _, fences, _ = zip(*Ledger(Path(folder) / "ledger.db").rows(), strict=True)
+    assert list(seconds) == list(range(seconds[0], seconds[0] + len(seconds)))
+    assert list(fences) == sorted(fences)
+    lines = [line for each in instances.values() for line in each.log]
+    assert not [line for line in lines if "Traceback" in line or "is older than" in line]

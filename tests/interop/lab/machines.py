@@ -5,6 +5,8 @@ namespace of Linux, and the networks are bridges in one more.
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import count
 from subprocess import CalledProcessError
 from types import TracebackType
@@ -65,6 +67,19 @@ class Machines:
         for port, network in self._cables[f"{self._name}-{name}"]:
             bridge = ("master", network) if plugged else ("nomaster",)
             run("ip", "-n", self._spaces[0], "link", "set", port, *bridge)
+
+    @contextmanager
+    def partition(self, *names: str) -> Iterator[None]:
+        """During the block, these machines reach only each other."""
+        hub = self._spaces[0]
+        run("ip", "-n", hub, "link", "add", "apart", "up", "type", "bridge")
+        for name in names:
+            for port, _ in self._cables[f"{self._name}-{name}"]:
+                run("ip", "-n", hub, "link", "set", port, "master", "apart")
+        yield
+        for name in names:
+            self.cables(name, plugged=True)
+        run("ip", "-n", hub, "link", "delete", "apart")
 
     def _add(self, name: str) -> str:
         space = f"{self._name}-{name}"

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Builds the releases that users upgrade from, out of git, into build/peers/released, and the Raft
-# engine of 0.3.0. GOSSIP_RELEASES names the commits if only some releases are needed.
+# Builds the releases that users upgrade from, out of git, into build/peers/released, and their Raft
+# engines into build/engine. GOSSIP_RELEASES names the commits if only some releases are needed.
 # PYTHON has Cython and setuptools.
 #
 # A commit never changes, so all checkouts share its build, in the user's cache folder.
@@ -33,5 +33,5 @@ provide() {
 
 for release in ${GOSSIP_RELEASES:-b7428ae1 e29d51c7 b6388a3b 7b29747 a3d325d d305b21 e8e75fa a2b70cd}; do
     provide "build/peers/released/$release" "$release" .
+    [ "$release" = a2b70cd ] || provide "build/engine/$release" "$release" engine    # 0.1.0 has none
 done
-[ -n "${GOSSIP_RELEASES:-}" ] || provide build/engine/d305b21 d305b21 engine

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// groupOf parses members such as "a voter stopping, b replica, c". The first one leads.
+func groupOf(text string) []member {
+	var members []member
+	for i, each := range strings.Split(text, ", ") {
+		words := strings.Fields(each)
+		is := func(word string) bool { return slices.Contains(words, word) }
+		m := member{
+			id: raft.ServerID(words[0]), role: roleServer, leads: i == 0, stopping: is("stopping"),
+			dead: is("dead"), awaited: is("slow"), hasData: is("data"),
+			answers: !is("dead") && !is("down") && !is("slow"),
+		}
+		for word, r := range map[string]role{"older": roleOlder, "fallback": roleFallback, "client": roleClient} {
+			if is(word) {
+				m.role = r
+			}
+		}
+		if is("voter") {
+			m.suffrage = voter
+		} else if is("replica") {
+			m.suffrage = nonVoter
+		}
+		if is("new") {
+			m.current = time.Second
+		} else if m.suffrage != outside && m.answers && !is("behind") {
+			m.current = time.Hour
+		}
+		members = append(members, m)
+	}
+	return members
+}
+
+// settle applies all changes, and returns the voters and the non-voters. New replicas stay behind.
+func settle(t *testing.T, members []member) (string, membership) {
+	fewest := min(3, newMembership(members, 3, time.Minute).voters())
+	for range 30 {
+		g := newMembership(members, 3, time.Minute)
+		if g.voters() < fewest {
+			t.Fatal("the number of voters fell:", members)
+		}
+		next, names := g.next(), map[suffrage][]string{}
+		for i, m := range members {
+			names[m.suffrage] = append(names[m.suffrage], string(m.id))
+			if next.action == transfer {
+				members[i].leads = m.id == next.id
+			} else if m.id == next.id {
+				members[i].suffrage = map[action]suffrage{addReplica: nonVoter, promote: voter, demote: nonVoter}[next.action]
+			}
+		}
+		if next.action == "" {
+			slices.Sort(names[voter])
+			slices.Sort(names[nonVoter])
+			return strings.Join(names[voter], "") + "/" + strings.Join(names[nonVoter], ""), g
+		}
+	}
+	t.Fatal("the changes do not end:", members)
+	return "", membership{}
+}
+
+func TestWhoVotesAndWhoKeepsAReplica(t *testing.T) {
+	const two = "a voter, b voter, "
+	for given, wanted := range map[string]string{
+		two + "c voter, d, e, f, g, h client":                                                   "abc/def",
+		two + "c voter, d replica, e replica, f replica, g replica":                             "abc/def",
+		two + "c voter, d replica down, e replica, f replica, g":                                "abc/def",
+		two + "c voter, d replica dead, e replica, f replica, g":                                "abc/efg",
+		two + "c voter, d replica stopping, e replica, f replica, g":                            "abc/defg",
+		two + "c voter, d replica fallback, e replica, f replica, g":                            "abc/defg",
+		two + "c voter, d older, e older data":                                                  "abc/e",
+		two + "c voter, d voter":                                                                "abcd/",
+		two + "c voter, d voter stopping":                                                       "abc/d",
+		two + "c replica":                                                                       "abc/",
+		two + "c voter down, d replica":                                                         "abc/d",
+		two + "c voter dead, d client":                                                          "abc/",
+		two + "c voter dead, d older":                                                           "abc/d",
+		two + "c voter dead, d replica new":                                                     "abc/d",
+		two + "c voter dead, d replica fallback, e replica":                                     "abe/d",
+		two + "c voter dead, d replica fallback":                                                "abd/",
+		two + "c voter stopping, d replica fallback":                                            "abc/d",
+		two + "c voter stopping fallback, d replica fallback":                                   "abd/c",
+		two + "c voter stopping, d replica behind, e replica stopping":                          "abc/de",
+		two + "c voter stopping, d replica new":                                                 "abd/c",
+		two + "c voter client, d replica new":                                                   "abd/",
+		two + "c voter fallback, d replica fallback, e replica older":                           "abc/de",
+		"a voter fallback, b voter, c voter, d replica new":                                     "bcd/a",
+		"a voter stopping, b voter stopping, c voter stopping, d replica, e replica, f replica": "def/abc",
+	} {
+		if found, _ := settle(t, groupOf(given)); found != wanted {
+			t.Errorf("%s: %s, not %s", given, found, wanted)
+		}
+	}
+}
+
+func TestAShutdownWaitsOnlyIfAReplacementCanCome(t *testing.T) {
+	for given, wanted := range map[string]handover{
+		"a voter, b voter, x voter stopping":                         handoverDone,
+		"a voter, b voter, x voter stopping, d replica":              handoverDone,
+		"a voter, b voter, x voter stopping, d fallback, e stopping": handoverDone,
+		"a voter, b voter, x voter stopping, d":                      handoverPending,
+		"a voter, b voter, x voter stopping, d slow":                 handoverPending,
+		"a voter, b voter stopping, x voter stopping, d":             handoverCritical,
+		"a voter, b voter, c voter, x replica stopping":              handoverDone,
+		"a voter, b voter, c voter, x replica stopping, d":           handoverPending,
+	} {
+		_, g := settle(t, groupOf(given))
+		x := g.members[slices.IndexFunc(g.members, func(m member) bool { return m.id == "x" })]
+		if found := g.handoverOf(x); found != wanted {
+			t.Errorf("%s: %s, not %s", given, found, wanted)
+		}
+	}
+}
+
+func TestOnlyFreshAcksOfVotersConfirmALeader(t *testing.T) {
+	s, crash := alone(t, t.TempDir())
+	defer crash()
+	mustRequest(t, s, "write", command{Op: "set", Key: "a"})
+	voters, read := []raft.ServerID{raft.ServerID(s.id), "b", "c"}, time.Now()
+	s.transport.recordAck("spare", ack{7, read.Add(1)})
+	s.transport.recordAck("b", ack{7, read.Add(-1)})
+	s.transport.recordAck("c", ack{6, read.Add(1)})
+	if confirmed, _ := s.transport.majorityAcked(voters, 7, read); confirmed {
+		t.Fatal("a deposed leader was confirmed")
+	}
+	s.transport.recordAck("b", ack{7, read.Add(1)})
+	if confirmed, _ := s.transport.majorityAcked(voters, 7, read); !confirmed {
+		t.Fatal("two of three voters are a majority")
+	}
+}

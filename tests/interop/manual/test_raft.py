@@ -1,0 +1,88 @@
+"""The procedures for those who run a Raft group of agents."""
+
+import asyncio
+import json
+
+import pytest
+
+from tests.interop.manual.machine import PATIENCE, lines_of, machines
+from tests.support.manual import block
+from tests.support.waiting import until
+
+API = "curl http://127.0.0.1:8500/v1"
+LIST_SERVERS, DOCTOR = lines_of(block("docs/consensus.md", "operator/raft/configuration"))
+ADDRESSES = [f"10.0.0.{number}" for number in range(1, 7)]
+
+
+async def start(machine, options="", seeds=ADDRESSES):
+    own = f"10.0.0.{machine.home.name[-1]}"
+    options += "".join(f" --join {seed}" for seed in seeds)
+    agent = f"exec gossip agent --bind {own} --key-file gossip.key --raft raft --raft-port 8300"
+    return await machine.start(f"{agent} {options}", "started ")
+
+
+async def voters(machine):
+    servers = json.loads((await machine.until(LIST_SERVERS)).partition("\n")[2])["Servers"]
+    assert sum(each["Leader"] for each in servers) == 1
+    return "".join(sorted(each["Node"][-1] for each in servers if each["Voter"]))
+
+
+async def voters_become(machine, wanted):
+    async def are_wanted():
+        return await voters(machine) == wanted
+
+    await until(are_wanted, PATIENCE, 0.5)
+
+
+@pytest.mark.cell(10, seconds=60)
+async def test_all_voters_are_replaced_and_three_become_five():
+    async with machines(*ADDRESSES) as six:
+        agents = await asyncio.gather(*map(start, six[:3]))
+        await six[0].until(f"{API}/kv/color -X PUT -d blue", "true")
+        assert ":8300 " in await six[0].run("ss -ltn")
+        for old, new, wanted in zip(six[:3], six[3:], ("234", "345", "456"), strict=True):
+            agents.append(await start(new))
+            await new.until(f"{API}/kv/color")
+            await agents.pop(0).stop()
+            assert await voters(new) == wanted
+            assert "missing" not in await new.run(f"{DOCTOR} || true")
+            await old.run("rm -r raft")
+
+        await asyncio.gather(*(start(each, "--raft-expect 5") for each in six[:2]))
+        for machine in six[3:]:
+            await agents.pop(0).stop("QUIT")
+            assert machine.home.name[-1] in await voters(six[0])
+            agents.append(await start(machine, "--raft-expect 5"))
+        await voters_become(six[0], "12456")
+        await agents.pop().stop()
+        await six[0].until(f"{DOCTOR} || true", "missing Raft voters: web-6; 1 more may fail")
+        assert await six[0].run(f"{API}/kv/color?raw") == "blue"
+
+
+@pytest.mark.cell(6, seconds=30)
+async def test_an_agent_with_server_false_votes_only_until_a_server_is_there():
+    async with machines(*ADDRESSES[:3]) as (client, fallback, server):
+        client.write("agent.toml", "raft_voter = false")
+        fallback.write("consul.json", '{"server": false, "ports": {"serf_lan": 7946}}')
+        await start(client, "--raft-expect 1 --config-file agent.toml")
+        await start(fallback, "--raft-expect 1 --config-file consul.json")
+        assert await voters(client) == "2"
+        await start(server, "--raft-expect 1")
+        await voters_become(client, "3")
+
+
+@pytest.mark.cell(4, seconds=30)
+async def test_two_groups_are_reported_and_their_keys_are_merged():
+    async with machines(*ADDRESSES[:2]) as (kept, other):
+        for machine in kept, other:
+            agent = await start(machine, "--raft-expect 1", seeds=())
+            await machine.until(f"{API}/kv/{machine.home.name} -X PUT -d 1", "true")
+        await other.run("gossip join 10.0.0.1")
+        await kept.until(DOCTOR, r"two\s+groups\s+were\s+founded", code=1)
+        await other.run(block("docs/recovery.md", "gossip kv export"))
+        kept.write("other.json", (other.home / "other.json").read_text())
+        await kept.run(block("docs/recovery.md", "gossip kv import"))
+        await agent.stop()
+        await other.run("mv raft raft.old")
+        await start(other, "--raft-expect 1")
+        await other.until(f"{API}/kv/?keys", "web-1.*web-2")

@@ -111,6 +111,9 @@ class Feature(Generic[D]):
     def before_close(self) -> None:
         """Called in the same callback as `close`, while the sessions can still send a message."""
 
+    async def after_drain(self) -> None:
+        """Called when all entries are handed over, for a wait that must not delay them."""
+
     def close(self) -> None:
         """Called last, to release resources. By then the app's tasks are cancelled, and the
         sessions have ended without calls of `on_close`."""

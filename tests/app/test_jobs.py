@@ -15,7 +15,7 @@ import gossip.consensus
 import gossip.consensus.blocking
 import gossip.sim
 from gossip._app.jobs.schedule import Schedule
-from tests.app.pool import Pool
+from tests.app.pool import Pool, on
 from tests.support.manual import block
 
 GROUP = partial(gossip.consensus.Group, directory="raft", expect=1)
@@ -279,3 +279,37 @@ async def test_the_job_of_the_manual_runs_each_slot_once(world, capsys):
     slots = [int(slot) for slot in re.findall(r"report (\d+)", capsys.readouterr().out)]
     assert len(slots) >= 5
     assert slots == [*range(slots[0], slots[-1] + 1, 2)]
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_stop_waits_for_its_group_but_its_entries_do_not(world):
+    closed = []
+
+    class SlowToClose(gossip.consensus.Group):
+        async def close(self):
+            await asyncio.sleep(5)
+            await super().close()
+            closed.append(self)
+
+    def declare(app, worker):
+        worker.entries = {}
+
+        @app.every(60, group=partial(SlowToClose, directory="raft", expect=1))
+        async def job():
+            pass
+
+        @app.function(handover=worker.entries)
+        async def add(key: str) -> None:
+            worker.entries[key] = 1
+
+        worker.add = add
+
+    first, second = await Pool(world, declare).add(2)
+    for number in range(20):
+        await on(first, first.add.at_owner(str(number)))
+    assert first.entries
+    stop = asyncio.create_task(world.stop(first.host))
+    await world.until(lambda: len(second.entries) == 20)
+    assert not closed
+    await stop
+    assert closed

@@ -23,6 +23,7 @@ from gossip._app.jobs.runner import JobRunner
 from gossip._app.jobs.slots import Ranges, Slots
 from gossip._app.jobs.spec import Group
 from gossip._app.values.codec import Codec
+from gossip._host.cancellation import was_cancelled
 from gossip._io.tasks import spawn
 from gossip.errors import ArgumentError, ClosedError, GossipError, RequestError, WrongTypeError
 
@@ -46,6 +47,7 @@ class GroupedJobs(Feature[JobRunner]):
         self._group, self._must_close = group, callable(source)
         self._loops: list[asyncio.Task[None]] = []
         self._waiting: set[asyncio.Task[Any] | None] = set()  # the loops that wait for a lead
+        self._closing: asyncio.Task[None] | None = None
         self._led: set[str] = set()
 
     async def start(self) -> None:
@@ -60,13 +62,15 @@ class GroupedJobs(Feature[JobRunner]):
                 loop.cancel()
         await asyncio.gather(*self._loops, return_exceptions=True)
         await self.app.until(lambda: not any(job.runs for job in self.declared.values()))
-        if self._must_close:
-            await self._group.close()
-            self._must_close = False
+        self.close()
+
+    async def after_drain(self) -> None:
+        if self._closing is not None:  # it may take seconds to pass the Raft vote on
+            await asyncio.shield(self._closing)
 
     def close(self) -> None:
-        if self._must_close:
-            spawn(self._group.close(), self.app.loop)
+        if self._must_close and (self._closing is None or was_cancelled(self._closing)):
+            self._closing = spawn(self._group.close(), self.app.loop)
 
     def owner(self, name: str) -> str | None:
         """Only the holder of the lead knows who runs a job."""

@@ -99,7 +99,8 @@ async def test_an_entry_is_copied_only_when_its_calls_have_ended(world, caplog):
 
 
 @story_test()
-async def test_copies_reach_all_owners_while_some_are_blocked(world):
+async def test_copies_reach_all_owners_while_some_are_blocked(world, monkeypatch):
+    monkeypatch.setattr("gossip._app.limits.BATCH_ENTRIES", 1)
     pool, (old, *others), _ = await start(world, 4)
     stop = asyncio.create_task(pool.stop(old))
     await asyncio.sleep(18)

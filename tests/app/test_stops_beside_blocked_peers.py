@@ -30,6 +30,7 @@ def site(app, worker, *, has_more=False):
         app.limit("logins", 5, per=60)
         app.every(3600)(poll)
     worker.count = lambda: asyncio.gather(*(on(worker, count.at_owner(n)) for n in range(30)))
+    worker.rest_at = lambda member: on(worker, rest.at(member.name, 0, 25))
     worker.rest = lambda seconds: [on(worker, rest.at_owner(n, seconds)) for n in range(30)]
 
 
@@ -84,14 +85,14 @@ async def test_entries_still_wait_for_their_blocked_owner(world):
 
 
 @story_test()
-async def test_a_call_that_the_leaver_has_begun_is_not_retried(world):
+async def test_a_call_that_the_leaver_has_begun_is_not_reported_as_refused(world):
     pool, _, leaver, blocked = await start(world, False)
-    calls = blocked.rest(25)
+    call = blocked.rest_at(leaver)
     await asyncio.sleep(1)
     world.block_loop(blocked.host, 22)
     await pool.stop(leaver)
-    results = await asyncio.gather(*calls, return_exceptions=True)
-    assert {*map(type, results)} == {type(None), gossip.RequestError}
+    with pytest.raises(gossip.RequestError, match="may have run"):
+        await call
 
 
 @story_test()

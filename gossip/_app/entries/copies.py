@@ -15,6 +15,7 @@ from gossip._app import limits
 from gossip._app.entries.group import Group
 from gossip._app.entries.parts import Parts
 from gossip._app.ownership.view import key_bytes
+from gossip._io.tasks import gather
 from gossip.errors import RequestError, TimeoutExpired
 
 
@@ -67,12 +68,17 @@ class Copies:
         return by_owner
 
     async def _send(self, owner: str, keys: list[bytes]) -> None:
-        async with self._sending[owner]:
+        """Sends many batches at once, because a busy loop has only a few turns left."""
+
+        async def send_batches() -> None:
             while batch := self._next_batch(keys):
                 self.sent.update(map(key_bytes, batch))
                 if not await self._request(owner, batch, []):
                     return
                 self.confirmed.update(map(key_bytes, batch))
+
+        async with self._sending[owner]:
+            await gather(send_batches() for _ in range(min(len(keys), limits.TASK_COPY_BATCHES)))
 
     def _next_batch(self, keys: list[bytes]) -> dict[object, bytes]:
         """Encodes the entries of the last keys, and removes those keys from the list."""

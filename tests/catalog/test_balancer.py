@@ -312,3 +312,17 @@ async def test_one_unanswered_request_does_not_count_as_a_stall(world):
             await services.register("web", id="2", port=2)
             await asyncio.sleep(30)
             assert 1 in [begin(stack, balancer) for _ in range(5)]
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_request_for_a_tag_that_no_instance_has_lists_the_existing_tags(world):
+    async with balanced(world, 1) as (services, balancer):
+        for tags, text in [
+            ([], "without tags"),
+            (["v2", "canary"], "with the tags 'canary', 'v2'"),
+            ([f"t{number:02}" for number in range(23)], "'t19' and 3 more"),
+            (["v9"], "is healthy and has a port"),
+        ]:
+            await services.register("web", tags=tags)
+            with pytest.raises(gossip.UnavailableError, match=text):
+                await call(balancer, tag="v9")

@@ -43,3 +43,12 @@ async def test_a_worker_registers_with_its_tags(monkeypatch):
     finally:
         server.should_exit = True
         await serving
+
+
+@pytest.mark.parametrize(
+    ("text", "tags"),
+    [('["a", "b,c"]', ("a", "b,c")), ("[]", ()), ("2", ("2",)), ("[eu],a", ("[eu]", "a"))],
+)
+def test_only_a_list_of_strings_is_read_as_json(text, tags, monkeypatch):
+    monkeypatch.setenv("GOSSIP_SERVICE_TAGS", text)
+    assert service_setting({"GOSSIP_SERVICE": "web"}).tags == tags

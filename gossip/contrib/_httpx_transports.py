@@ -47,6 +47,8 @@ class _Routing(ABC):
         }
         transport_class, router_class = self._classes()
         self._transport = transport_class(verify=settings["ssl_context"])
+        if not hasattr(self._transport, "_pool"):  # httpx would look the service up in DNS
+            raise ImportError(f"gossip does not support {httpx.__name__} {httpx.__version__}")
         self._transport._pool = router_class(self._library, balancer, settings)
 
     @abstractmethod

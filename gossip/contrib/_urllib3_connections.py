@@ -81,6 +81,9 @@ class _Connection(HTTPConnection):
         self.timeout = connect_timeout(_watch().attempt, wanted)
         try:
             super().connect()
+        except Exception:
+            _watch().has_connect_failed = True
+            raise
         finally:
             self.timeout = wanted
 

@@ -3,6 +3,7 @@
 import asyncio
 from functools import partial
 
+import aiohttp
 import pytest
 
 import gossip
@@ -213,3 +214,15 @@ async def test_the_last_attempt_has_the_callers_own_connect_timeout(world, kind)
         asyncio.get_running_loop().call_later(0.5, world.heal)
         result, _, seconds = await site.send("GET", "/sleep/0")
         assert (result, seconds > 0.5) == (200, True)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_slow_post_runs_once_if_aiohttp_does_not_store_its_response(world, monkeypatch):
+    async def send_and_forget(request, connection, send=aiohttp.ClientRequest.send):
+        response = await send(request, connection)
+        request.response = None
+        return response
+
+    monkeypatch.setattr(aiohttp.ClientRequest, "send", send_and_forget)
+    async with site_of(world, "aiohttp") as site:
+        assert (await site.send("POST", "/sleep/2"))[:2] == (200, 1)

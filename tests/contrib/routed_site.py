@@ -26,6 +26,7 @@ class Site:
         self.stops = defaultdict(asyncio.Event)  # each makes an instance deregister
         self.paths = {}  # by name: what an instance serves instead of the requested path
         self.catalogs = {}  # the `Services` of each instance
+        self.servers = {}
 
     async def call(self, name):
         async with gossip.Node(name, state=True) as node, Services(node) as self.services:
@@ -45,7 +46,8 @@ class Site:
                     writer.write(f"HTTP/1.1 {status} X\r\nConnection: close\r\n\r\n{name}".encode())
             writer.close()
 
-        await asyncio.start_server(respond, "0.0.0.0", 80)  # it outlives the node, like a master
+        # It outlives the node, like a master.
+        self.servers[name] = await asyncio.start_server(respond, "0.0.0.0", 80)
         async with (
             gossip.Node(name, seeds=["caller"], state=True) as node,
             Services(node) as services,

@@ -17,6 +17,11 @@ from tests.contrib.routed_site import site_of
 each_client = pytest.mark.parametrize("kind", ["httpx", "aiohttp"])
 
 
+@pytest.fixture(autouse=True)
+def _workers_have_a_master(monkeypatch):
+    monkeypatch.setattr("gossip.catalog.services.may_have_master", lambda: True)
+
+
 async def begin_stream(site):
     """Returns a request whose body pauses for 90 s, and the name of its instance."""
     request = asyncio.ensure_future(site.send("GET", "/pause/90", timeout=600))
@@ -119,6 +124,31 @@ async def test_the_callers_timeout_ends_the_wait_for_the_next_worker(world, kind
         error, _, seconds = await site.send("POST", "/sleep/13", timeout=2)
         assert isinstance(error, site.client.timed_out)
         assert seconds == pytest.approx(2, abs=0.1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_the_address_of_a_crashed_process_without_a_master_is_not_tried(world, monkeypatch):
+    monkeypatch.setattr("gossip.catalog.services.may_have_master", lambda: False)
+    async with site_of(world, "aiohttp") as site:
+        await keep_only_the_first(site)
+        await end_node(site, "web-0")
+        assert "no instance" in str((await site.send("POST", "/sleep/0")).result)
+
+
+@each_client
+@pytest.mark.parametrize("is_crash_known", [False, True])
+@gossip.sim.test(seeds=1)
+async def test_a_crashed_worker_is_not_tried_after_a_refused_connection(
+    world, kind, is_crash_known
+):
+    async with site_of(world, kind) as site:
+        await keep_only_the_first(site)
+        site.servers["web-0"].close()
+        if is_crash_known:
+            await end_node(site, "web-0")
+        assert "tried at" in str((await site.send("POST", "/sleep/0")).result)
+        await end_node(site, "web-0")
+        assert "no instance" in str((await site.send("POST", "/sleep/0")).result)
 
 
 @gossip.sim.test(seeds=1)

@@ -24,6 +24,9 @@ PROBES = KeepAlive(idle=1, interval=3, probes=5)
 RESTART_SECONDS = 15.0
 """For how long after a worker's crash its server may be starting another worker."""
 
+CRASH_NEWS_SECONDS = 1.0
+"""How much later than its broken or refused connections a crash may be reported."""
+
 GetSocket = Callable[[], Any]
 """Returns the socket of a response, or None."""
 
@@ -34,6 +37,7 @@ class FailedMembers:
     def __init__(self, node: gossip.Node) -> None:
         self._node = node
         self._crashed_at: dict[str, float] = {}  # -inf for a failure that is no known crash
+        self._refused_at: dict[gossip.Address, float] = {}
         self._streams: dict[object, tuple[Endpoint, GetSocket]] = {}
 
     def on_event(self, event: gossip.Event) -> None:
@@ -68,10 +72,19 @@ class FailedMembers:
 
     def may_restart(self, target: Target) -> bool:
         """Whether a healthy worker has just crashed there, so that a new one may get its port."""
-        if not (target.failed and target.is_restartable):
+        if not (target.failed and target.restartable):
             return False
-        crashed_at = max(self._crashed_at.get(name, -inf) for name in target.members)
+        crashed_at = max(self._crashed_at.get(name, -inf) for name in target.restartable)
+        if self._refused_at.get(target.address, -inf) > crashed_at - CRASH_NEWS_SECONDS:
+            return False  # the master is gone too, so any program may get the port
         return clock.monotonic() < crashed_at + RESTART_SECONDS
+
+    def on_refused(self, address: gossip.Address) -> None:
+        """Records a refused connection. Unlike the other methods, it needs `Routes.lock`."""
+        now = clock.monotonic()
+        oldest = now - RESTART_SECONDS - CRASH_NEWS_SECONDS
+        recent = {each: at for each, at in self._refused_at.items() if at > oldest}
+        self._refused_at = recent | {address: now}
 
     def add_stream(self, key: object, endpoint: Endpoint, get_socket: GetSocket) -> None:
         self._streams[key] = endpoint, get_socket

@@ -38,12 +38,19 @@ class Target(NamedTuple):
     failed: bool
     members: tuple[str, ...]
     is_registered: bool = True  # once False, `silent` and `failed` are no longer updated
-    is_restartable: bool = False  # they have failed, but their own checks were not critical
+    restartable: tuple[str, ...] = ()  # the failed members whose master may keep the port open
 
 
-def targets_of(instances: Sequence[Instance], suspects: Collection[str]) -> tuple[Target, ...]:
+def targets_of(
+    instances: Sequence[Instance],
+    suspects: Collection[str],
+    with_master: Collection[tuple[str, str]],
+) -> tuple[Target, ...]:
     """Groups the instances by address. Like `pick`, it avoids suspected members if it can, and
-    ignores the weights if all are 0."""
+    ignores the weights if all are 0.
+
+    with_master: the node and id of each instance whose process may have a master.
+    """
     reachable = [each for each in instances if each.port and _HOST.fullmatch(each.address)]
     healthy = usable(reachable)
     healthy = [each for each in healthy if each.node not in suspects] or healthy
@@ -61,7 +68,7 @@ def targets_of(instances: Sequence[Instance], suspects: Collection[str]) -> tupl
             silent=all(each.host.silent or each.host.failed for each in group),
             failed=all(each.host.failed for each in group),
             members=tuple(each.node for each in group),
-            is_restartable=all(each.host.failed and _is_restartable(each) for each in group),
+            restartable=tuple(each.node for each in group if _is_restartable(each, with_master)),
         )
         for address, group in groups.items()
     )
@@ -72,7 +79,8 @@ def _weight(instance: Instance) -> int:
     return warning if instance.status is Health.WARNING else passing
 
 
-def _is_restartable(instance: Instance) -> bool:
+def _is_restartable(instance: Instance, with_master: Collection[tuple[str, str]]) -> bool:
+    if not instance.host.failed or (instance.node, instance.id) not in with_master:
+        return False
     own_checks = instance.checks[1:]  # the first is `serfHealth`
-    is_of_agent = instance.service.grace > 0
-    return worst(own_checks) is not Health.CRITICAL and not is_of_agent
+    return worst(own_checks) is not Health.CRITICAL

@@ -8,6 +8,7 @@ import pytest
 
 import gossip
 import gossip.sim
+from gossip.catalog import Balancer
 from tests.contrib.routed_site import site_of
 
 each_client = pytest.mark.parametrize("kind", ["httpx", "aiohttp"])
@@ -226,3 +227,40 @@ async def test_a_slow_post_runs_once_if_aiohttp_does_not_store_its_response(worl
     monkeypatch.setattr(aiohttp.ClientRequest, "send", send_and_forget)
     async with site_of(world, "aiohttp") as site:
         assert (await site.send("POST", "/sleep/2"))[:2] == (200, 1)
+
+
+@pytest.fixture
+def no_budget(monkeypatch):
+    monkeypatch.setattr("gossip.catalog.routing.service_state.REPEAT_BURST", 0)
+
+
+@each_client
+@gossip.sim.test(seeds=1)
+async def test_leaving_a_crashed_member_needs_no_budget(world, kind, no_budget):
+    async with site_of(world, kind) as site:
+        assert (await site.send("GET", "/sleep/2", world.kill))[:2] == (200, 2)
+        assert (await site.send("POST", "/sleep/2", world.kill)).runs == 1
+
+
+@gossip.sim.test(seeds=1)
+async def test_another_protocol_leaves_a_crashed_member_without_budget(world, no_budget):
+    async def crash(address):
+        world.kill(next(it for it in site.hosts.values() if it.address == address.host))
+        raise ConnectionResetError
+
+    async with site_of(world, "aiohttp") as site:
+        attempts = Balancer(site.services).attempts("web", repeat=True)
+        with next(attempts) as attempt:
+            try:
+                await attempt.wait(crash(attempt.address))
+            except ConnectionError:
+                attempt.failed()
+        assert next(attempts).address != attempt.address
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_live_server_that_resets_gets_no_free_retry_and_delays_one_error(world, no_budget):
+    async with site_of(world, "aiohttp", instances=2) as site:
+        outcomes = [await site.send("GET", "/reset/0") for _ in range(20)]
+        assert {each.runs for each in outcomes} == {1}
+        assert sorted(round(each.seconds) for each in outcomes) == [0] * 18 + [1] * 2

@@ -70,6 +70,9 @@ class FailedMembers:
             return False
         return member is None or member.status in (gossip.Status.FAILED, gossip.Status.LEFT)
 
+    def has_any_crashed(self, members: Collection[str], since: float) -> bool:
+        return any(self._crashed_at.get(name, -inf) >= since for name in members)
+
     def may_restart(self, target: Target) -> bool:
         """Whether a healthy worker has just crashed there, so that a new one may get its port."""
         if not (target.failed and target.restartable):

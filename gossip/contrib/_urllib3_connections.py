@@ -48,8 +48,9 @@ class _Reader(io.RawIOBase):
         try:
             sock.settimeout(self._timeout)
             size = sock.recv_into(buffer)
-        except OSError:
-            self._watch.attempt.close_body(is_broken=True)
+        except OSError as error:
+            is_timeout = isinstance(error, TimeoutError)
+            self._watch.attempt.close_body(is_broken=True, is_timeout=is_timeout)
             raise
         if not size and not self.ends_at_eof:
             self._watch.attempt.close_body(is_broken=True)

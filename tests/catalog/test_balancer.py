@@ -326,3 +326,14 @@ async def test_a_request_for_a_tag_that_no_instance_has_lists_the_existing_tags(
             await services.register("web", tags=tags)
             with pytest.raises(gossip.UnavailableError, match=text):
                 await call(balancer, tag="v9")
+
+
+@gossip.sim.test(seeds=1)
+async def test_errors_move_other_keys_only_if_they_had_different_keys(world):
+    async with balanced(world, 1, 2, 3) as (_, balancer):
+        keys = [key for key in map(str, range(30)) if await call(balancer, key=key) == 1]
+        first, second, third, *_ = keys
+        for failing, moves in ([first] * 2, False), ([first, second], True):
+            for key in failing:
+                await call(balancer, key=key, failing=[1])
+            assert (await call(balancer, key=third) != 1) == moves

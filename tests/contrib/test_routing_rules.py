@@ -264,3 +264,23 @@ async def test_a_live_server_that_resets_gets_no_free_retry_and_delays_one_error
         outcomes = [await site.send("GET", "/reset/0") for _ in range(20)]
         assert {each.runs for each in outcomes} == {1}
         assert sorted(round(each.seconds) for each in outcomes) == [0] * 18 + [1] * 2
+
+
+@each_client
+@gossip.sim.test(seeds=1)
+async def test_a_read_timeout_in_a_body_moves_no_key_and_is_no_problem(world, kind):
+    async with site_of(world, kind) as site:
+        seen = set()
+        for _ in range(8):
+            error, *_ = await site.send("GET", "/pause/9", timeout=2, headers={"Gossip-Key": "a"})
+            assert isinstance(error, site.client.timed_out)
+            seen.update(site.seen)
+        assert (len(seen), site.services.node.problems()) == (1, ())
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_instance_is_avoided_if_only_its_bodies_stall(world):
+    async with site_of(world, "aiohttp", instances=3) as site:
+        site.paths["web-0"] = "/pause/9"
+        results = [(await site.send("GET", "/pause/0", timeout=1)).result for _ in range(40)]
+        assert 36 <= results.count(200) < 40

@@ -1,7 +1,8 @@
 """Compares the balancer's choice with a random one, in a queueing model without a network.
 
 Callers share nothing, and no request is retried. A request is bad if it meets the error of a sick
-instance, or takes 1 s longer than its own work. The p99 is that of this delay.
+instance, or takes 1 s longer than its own work, or leaves the healthy instance of its key. The p99
+is that of the delay.
 """
 
 from __future__ import annotations
@@ -41,10 +42,6 @@ class _Response(NamedTuple):
     delay: float = 0.0
 
 
-def _end_body(caller: Endpoints, endpoint: Endpoint, *_: object) -> None:
-    caller.record_end(endpoint)
-
-
 class _Run:
     def __init__(self, rule: type[Endpoints], row: Row, seed: int) -> None:
         rng.seed(seed)
@@ -61,12 +58,33 @@ class _Run:
         weights = enumerate(row.weights or [1] * row.instances)
         targets = [Target(Address("web", port), it, False, False, ()) for port, it in weights]
         for caller in self._callers:
+            if row.idle_streams:
+                caller.update(targets[:-1])
+                self._open_idle_streams(caller)
             caller.update(targets)
+        self._unloaded = Endpoints()  # knows the instance of each key
+        self._unloaded.update(targets)
+
+    def _open_idle_streams(self, caller: Endpoints) -> None:
+        for _ in range(self._row.idle_streams):
+            endpoint, request = caller.choose(-5, (), None), object()
+            caller.begin(endpoint, request, -5.005)
+            caller.record_headers(endpoint, request, -5)
+            get_progress = partial(self._heartbeats, self._draw.random())
+            caller.record_open_body(endpoint, request, -5, get_progress)
+
+    def _heartbeats(self, phase: float) -> int:
+        return int(self._now / self._row.heartbeat + phase)
+
+    def _tokens(self, first_at: float) -> int:
+        return max(0, int(20 * (self._now - first_at))) if self._row.tokens else 0
 
     def result(self) -> Result:
         self._arrive()
         for caller in [*range(self._row.callers)] * self._row.polls:
             self._after(self._draw.uniform(0, 10), self._poll, caller)
+        for number in range(self._row.limited_keys):
+            self._after(self._draw.uniform(0, 4), self._exceed_limit, b"limited %d" % number)
         while self._now < self._row.seconds:
             self._now, _, action, arguments = heapq.heappop(self._events)
             action(*arguments)
@@ -81,10 +99,26 @@ class _Run:
         slot_seconds = row.work + row.long * row.long_seconds * row.long_holds_slot
         rate = row.load * row.instances * row.slots / slot_seconds
         self._after(self._draw.expovariate(rate), self._arrive)
-        response, fault = self._send(self._draw.randrange(row.callers), self._work)
+        key = b"%d" % self._draw.randrange(row.keys) if row.keys else None
+        response, instance = self._send(self._draw.randrange(row.callers), self._work, key)
         if self._now > self._fault_at:
             self._delays.append(response.delay)
-            self._bad += response.delay > 1 or fault in _STATUS_OF_FAULT
+            has_failed = self._fault_of(instance) in _STATUS_OF_FAULT
+            self._bad += response.delay > 1 or has_failed or self._has_moved(key, instance)
+
+    def _fault_of(self, instance: int) -> str:
+        return self._row.fault if instance < self._row.sick and self._now > self._fault_at else ""
+
+    def _has_moved(self, key: bytes | None, instance: int) -> bool:
+        if key is None:
+            return False
+        owner = self._unloaded.choose(0, (), key).target.address.port
+        return instance != owner and not self._fault_of(owner)
+
+    def _exceed_limit(self, key: bytes) -> None:
+        for number in range(6):
+            self._after(0.003 * number, self._send, 0, lambda *_: _Response(429, 0.002), key)
+        self._after(4, self._exceed_limit, key)
 
     def _poll(self, caller: int) -> None:
         seconds = min(30, self._draw.expovariate(1 / 30))
@@ -92,12 +126,15 @@ class _Run:
         pause = 0 if response.status == 200 else 1
         self._after(response.seconds + pause, self._poll, caller)
 
-    def _send(self, number: int, serve: Callable[..., _Response]) -> tuple[_Response, str]:
+    def _send(
+        self, number: int, serve: Callable[..., _Response], key: bytes | None = None
+    ) -> tuple[_Response, int]:
+        """Returns the response, and the instance that gives it."""
         row, caller, request = self._row, self._callers[number], object()
-        endpoint = caller.choose(self._now, (), None)
+        endpoint = caller.choose(self._now, (), key)
         caller.begin(endpoint, request, self._now)
         instance = endpoint.target.address.port
-        fault = row.fault if instance < row.sick and self._now > self._fault_at else ""
+        fault = self._fault_of(instance)
         if fault in _STATUS_OF_FAULT:
             response = _Response(_STATUS_OF_FAULT[fault], 0.001)
         elif fault == "hang":
@@ -107,19 +144,22 @@ class _Run:
 
         if response.status == 200:
             self._after(response.seconds, caller.record_emptiness, endpoint, fault == "200")
-        if response.status >= 500:
-            record_end = caller.record_error
+        if response.status >= 500 or response.status == 429:
+            record_end = partial(caller.record_error, key=key)
         elif response.status >= 400:
             record_end = caller.record_refusal
         elif row.stream:
             seconds = min(response.seconds, 0.005 * self._draw.lognormvariate(0, 0.7))
-            self._after(seconds, caller.record_headers, endpoint, request, self._now + seconds)
-            record_end = caller.record_error if fault == "break" else partial(_end_body, caller)
+            arguments = endpoint, request, self._now + seconds
+            get_progress = partial(self._tokens, self._now + response.delay)
+            self._after(seconds, caller.record_headers, *arguments)
+            self._after(seconds, caller.record_open_body, *arguments, get_progress)
+            record_end = caller.record_error if fault == "break" else caller.record_end
         else:
             record_end = caller.record_response
         self._after(response.seconds, record_end, endpoint, request, self._now + response.seconds)
         self._after(response.seconds, caller.release, endpoint, request)
-        return response, fault
+        return response, instance
 
     def _work(self, caller: int, instance: int, fault: str) -> _Response:
         row, draw = self._row, self._draw

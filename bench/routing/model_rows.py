@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from math import inf
 from typing import NamedTuple
 
 
@@ -16,6 +17,11 @@ class Row(NamedTuple):
     sigma: float = 0  # of log-normal work; 0 for a gamma distribution
     status: int = 200  # of a request whose work was done
     stream: bool = False  # the headers come before the work
+    tokens: bool = False  # a stream has data while it is worked on, instead of at its end
+    idle_streams: int = 0  # that each caller has opened before the last instance came
+    heartbeat: float = inf  # the seconds between the data of an idle stream
+    keys: int = 0  # the number of different keys; 0 for requests without one
+    limited_keys: int = 0  # further keys, each with six 429s every 4 s
     polls: int = 0  # long polls that each caller keeps open
     weights: tuple[int, ...] = ()
     zones: bool = False  # two thirds of the instances are 1 ms farther away
@@ -94,4 +100,10 @@ ROWS = {
     "streams, 200 then breaks": Row(instances=3, stream=True, fault="break"),
     "only 404, 503": Row(instances=3, status=404, fault="503"),
     "only 404, ten times slower": Row(status=404, fault="slow"),
+    "idle streams": _gateway(slots=1, load=0.5, idle_streams=60),
+    "idle streams, heartbeats": _gateway(slots=1, load=0.5, idle_streams=600, heartbeat=15),
+    "idle streams, keys": _gateway(load=0.1, idle_streams=60, keys=40),
+    "model, tokens, 70 % are short": _model(load=2.3, stream=True, tokens=True, cached=0.7),
+    "keys, one gets 429": _gateway(instances=4, load=0.06, keys=40, limited_keys=1),
+    "keys, 503": _gateway(load=0.1, keys=1000, fault="503"),
 }

@@ -54,6 +54,7 @@ class _Reader(io.RawIOBase):
             raise
         if not size and not self.ends_at_eof:
             self._watch.attempt.close_body(is_broken=True)
+        self._watch.attempt.reads += 1
         return size
 
     def close(self) -> None:

@@ -284,3 +284,22 @@ async def test_an_instance_is_avoided_if_only_its_bodies_stall(world):
         site.paths["web-0"] = "/pause/9"
         results = [(await site.send("GET", "/pause/0", timeout=1)).result for _ in range(40)]
         assert 36 <= results.count(200) < 40
+
+
+@each_client
+@gossip.sim.test(seeds=1)
+async def test_idle_streams_steer_new_streams_but_no_short_requests(world, kind):
+    async def open_streams(count):
+        site.seen.clear()
+        for _ in range(count):
+            tasks.create_task(site.client.request("GET", "http://web/pause/40"))
+            await asyncio.sleep(0.5)
+        return site.seen
+
+    async with site_of(world, kind, instances=1) as site, asyncio.TaskGroup() as tasks:
+        await open_streams(20)
+        await world.run(site.serve, "new")
+        await asyncio.sleep(5)
+        assert await open_streams(6) == ["new"] * 6
+        replies = [await site.client.request("GET", "http://web/sleep/0.2") for _ in range(50)]
+        assert 8 <= [each.text for each in replies[20:]].count("new") <= 22

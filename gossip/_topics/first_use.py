@@ -42,7 +42,7 @@ class FirstUse:
         self._messages.append((topic, data))
         self._size += len(data) + OVERHEAD_BYTES
         if is_full:
-            self._end()  # the members that connect later report a gap
+            self._end()
 
     def _begin(self) -> None:
         if not self.has_begun:

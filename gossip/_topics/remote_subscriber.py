@@ -17,6 +17,7 @@ class Subscriber:
 
     Attributes:
         topics: the topics that the member listens to.
+        has_announced: `topics` has all that the member listened to when it connected.
         ready: both sides know each other's subscriptions.
         late: the member did not answer in time, so listeners do not wait for it.
         slow: the member did not read in time, so `drain` does not wait for it.
@@ -26,7 +27,7 @@ class Subscriber:
         self.connection, self.name = connection, connection.hello.sender
         self.send = connection.writer.put
         self.topics: set[bytes] = set()
-        self.ready = self.late = self.slow = False
+        self.has_announced = self.ready = self.late = self.slow = False
         self._listeners = connection.parser.listeners = listeners
         self._questions: deque[Callable[[bool], None]] = deque()
         self._pieces = bytearray()

@@ -105,5 +105,6 @@ ROWS = {
     "idle streams, keys": _gateway(load=0.1, idle_streams=60, keys=40),
     "model, tokens, 70 % are short": _model(load=2.3, stream=True, tokens=True, cached=0.7),
     "keys, one gets 429": _gateway(instances=4, load=0.06, keys=40, limited_keys=1),
+    "keys, three get 429": _gateway(instances=4, load=0.06, keys=40, limited_keys=3),
     "keys, 503": _gateway(load=0.1, keys=1000, fault="503"),
 }

@@ -328,12 +328,16 @@ async def test_a_request_for_a_tag_that_no_instance_has_lists_the_existing_tags(
                 await call(balancer, tag="v9")
 
 
+@pytest.mark.parametrize(
+    ("failing_keys", "errors_each", "moves"),
+    [(1, 2, False), (7, 2, False), (8, 2, True), (2, 1, True)],
+)
 @gossip.sim.test(seeds=1)
-async def test_errors_move_other_keys_only_if_they_had_different_keys(world):
-    async with balanced(world, 1, 2, 3) as (_, balancer):
-        keys = [key for key in map(str, range(30)) if await call(balancer, key=key) == 1]
-        first, second, third, *_ = keys
-        for failing, moves in ([first] * 2, False), ([first, second], True):
-            for key in failing:
-                await call(balancer, key=key, failing=[1])
-            assert (await call(balancer, key=third) != 1) == moves
+async def test_repeated_errors_of_a_few_keys_move_no_other_key(
+    world, failing_keys, errors_each, moves
+):
+    async with balanced(world, 1, 2) as (_, balancer):
+        other, *keys = [key for key in map(str, range(40)) if await call(balancer, key=key) == 1]
+        for key in keys[:failing_keys]:
+            await shares(balancer, errors_each, key=key, failing=[1])
+        assert (await call(balancer, key=other) != 1) == moves

@@ -42,7 +42,7 @@ BAD_IN_0_7 = {
     "only 404, 503": 0.98,
     "only 404, ten times slower": 0.01,
 }
-"""The percentage of bad requests with the rule of 0.7.0; in the other rows it is 0."""
+"""The percentage of bad requests with the rule of 0.7.0; in the other rows without a goal, 0."""
 
 GOALS = {
     "long polls, 503": 1,
@@ -50,12 +50,17 @@ GOALS = {
     "fast 200, 1 of 3": 100 / 3,
     "model, streams, 200 then breaks": 10,
     "streams, 200 then breaks": 10,
+    "model, tokens, 70 % are short": 2.5,  # 1.87 if idle streams always count
+    "keys, one gets 429": 1,
+    "keys, three get 429": 1,
+    "keys, 503": 2.5,
 }
 
 QUICK = (
     *("hangs (10 s)", "long polls, 503", "fast 404, 1 of 3", "fast 200, 1 of 5"),
     *("streams, 200 then breaks", "2 % wait 3 s, 3 instances", "30 % are 500, gateway"),
     *("only 404, 503", "only 404, ten times slower"),
+    *("idle streams, heartbeats", "idle streams, keys", "keys, three get 429"),
 )
 """One row for each part of the rule."""
 

@@ -282,7 +282,7 @@ async def test_a_read_timeout_in_a_body_moves_no_key_and_is_no_problem(world, ki
 async def test_an_instance_is_avoided_if_only_its_bodies_stall(world):
     async with site_of(world, "aiohttp", instances=3) as site:
         site.paths["web-0"] = "/pause/9"
-        results = [(await site.send("GET", "/pause/0", timeout=1)).result for _ in range(40)]
+        results = [(await site.send("GET", "/sleep/0.01", timeout=1)).result for _ in range(40)]
         assert 36 <= results.count(200) < 40
 
 

@@ -73,7 +73,11 @@ async def routed_request() -> AsyncIterator[Call]:
         for port in range(1, 1 + INSTANCES):
             await services.register("web", id=f"web-{port}", port=port)
         async with AsyncTransport(services) as transport:
-            with mock.patch.object(httpcore.AsyncConnectionPool, "handle_async_request", respond):
+            with (
+                mock.patch.object(httpcore.AsyncConnectionPool, "handle_async_request", respond),
+                # On a busy machine, the open responses would become idle streams.
+                mock.patch("gossip.catalog.routing.streams.STREAM_SECONDS", 3600),
+            ):
                 # Open responses are load. Without load, the choice would compare no instances.
                 _open = [await transport.handle_async_request(request) for _ in range(CALLS)]
                 yield get

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import threading
 from collections import deque
 from collections.abc import Callable
@@ -52,6 +53,8 @@ class Inboxes:
     def __init__(self, limits: Limits, group_emptied: Callable[[str], None]) -> None:
         self._limits, self._group_emptied = limits, group_emptied
         self._inboxes: dict[str, _Inbox] = {}
+        self._written: dict[str, None] = {}  # the channels that may have messages
+        self._first_group_expiry = math.inf  # no membership expires earlier
         self._lock = threading.Lock()  # for removing messages, and for `_losses`
         self._groups: dict[str, dict[str, float]] = {}  # when each channel's membership expires
         self._groups_of: dict[str, set[str]] = {}
@@ -67,6 +70,7 @@ class Inboxes:
             inbox.messages.append((clock.monotonic() + self._limits.expiry, message))
             if full := len(inbox.messages) > self._limits.capacity(channel):
                 inbox.messages.popleft()
+        self._written[channel] = None
         inbox.changed.set()
         if full and not inbox.overflowed:
             inbox.overflowed = True
@@ -132,11 +136,14 @@ class Inboxes:
         inbox = self._inboxes.get(channel)
         if inbox is not None and not inbox.messages and not inbox.receivers:
             del self._inboxes[channel]
+            self._written.pop(channel, None)
 
     # Groups.
 
     def join(self, group: str, channel: str) -> None:
-        self._groups.setdefault(group, {})[channel] = clock.monotonic() + self._limits.group_expiry
+        expires = clock.monotonic() + self._limits.group_expiry
+        self._first_group_expiry = min(self._first_group_expiry, expires)
+        self._groups.setdefault(group, {})[channel] = expires
         self._groups_of.setdefault(channel, set()).add(group)
 
     def leave(self, group: str, channel: str) -> None:
@@ -168,14 +175,23 @@ class Inboxes:
 
     def expire(self) -> None:
         """Drops expired messages and memberships. A channel whose message expired is assumed to
-        have lost its reader, so it leaves its groups."""
-        for channel, inbox in list(self._inboxes.items()):
+        have lost its reader, so it leaves its groups. An idle channel costs nothing here."""
+        for channel in list(self._written):
+            inbox = self._inboxes[channel]
             if self._drop_expired(channel, inbox) and channel not in self.consumers:
                 self._remember_loss(channel, groups=channel in self._groups_of)
                 self._leave_all(channel)
+            if not inbox.messages:
+                del self._written[channel]
             self._free(channel)
-        for group in list(self._groups):
-            self.members(group)
+        if self._first_group_expiry <= clock.monotonic():
+            expiries = [
+                self._groups[group][channel]
+                for group in list(self._groups)
+                for channel in self.members(group)
+                if channel not in self.consumers
+            ]
+            self._first_group_expiry = min(expiries, default=math.inf)
 
     def clear(self, channel: str) -> None:
         """Drops the messages and groups of a channel. A receiver goes on waiting."""

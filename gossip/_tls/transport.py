@@ -20,6 +20,9 @@ T = TypeVar("T")
 RECORD_BYTES: Final = 1 << 14
 """Maximum payload of a TLS record."""
 
+SLICE_BYTES: Final = 8 * RECORD_BYTES
+"""How much is encrypted at a time, because a `MemoryBIO` never shrinks."""
+
 LINGER_SECONDS: Final = 2.0
 """How long a closed connection waits for its peer to close as well."""
 
@@ -208,12 +211,20 @@ class TLSTransport(asyncio.Transport, asyncio.Protocol):
             return
         if self._sent_eof:
             raise RuntimeError("cannot write after write_eof()")
+        if len(data) > SLICE_BYTES:
+            self._write_in_slices(memoryview(data))
+            return
         try:
             self.ssl_object.write(data)
         except ssl.SSLError as error:
             self.abort(error)
         else:
             self._flush()
+
+    def _write_in_slices(self, data: memoryview) -> None:
+        for start in range(0, len(data), SLICE_BYTES):
+            if not self.is_closing():
+                self.write(data[start : start + SLICE_BYTES])
 
     def can_write_eof(self) -> bool:
         return True

@@ -84,6 +84,18 @@ async def test_an_answer_follows_the_end_of_its_question() -> None:
         assert await reading(web).read() == question[::-1]
 
 
+async def test_a_large_write_passes_through_a_small_buffer(monkeypatch) -> None:
+    data, sizes = os.urandom((1 << 20) + 1), []
+    async with pair() as (web, db):
+        flush = web._flush
+        monkeypatch.setattr(web, "_flush", lambda: (sizes.append(web._out.pending), flush()))
+        web.write(data)
+        assert await reading(db).readexactly(len(data)) == data
+        web._socket.abort()
+        web.write(data)
+    assert max(sizes) < len(data) / 7
+
+
 async def test_a_half_closes_while_data_waits_unread() -> None:
     async with pair() as (web, db):
         db.write(b"1")

@@ -4,8 +4,9 @@ import asyncio
 import contextlib
 import os
 import sys
-from datetime import date
+from datetime import UTC, date, datetime, timedelta, timezone
 from pathlib import Path
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -32,9 +33,10 @@ async def test_drawn_values_pass_in_both_directions():
 
 
 @contextlib.asynccontextmanager
-async def worker(name, host, seeds, release):
+async def worker(name, host, seeds, release, store=""):
     """Runs `values_app` until the block ends. An older worker must not warn of values."""
     site = {"PYTHONPATH": str(site_of(release))} if release else {}
+    site["GOSSIP_STORE"] = store
     pipes = dict.fromkeys(["stdin", "stdout", "stderr"], asyncio.subprocess.PIPE)
     command = sys.executable, "-P", values_app.__file__, name, f"{host}:7946", *seeds
     process = await asyncio.create_subprocess_exec(*command, env=os.environ | site, **pipes)
@@ -71,3 +73,27 @@ async def test_calls_and_entries_pass_through_an_upgrade_and_a_rollback(earlier)
                 assert result == values_app.Room(lines[: step + 1])
             if step > 0:  # 0.4.0 cannot send an entry of this size, but takes one
                 assert await values_app.grow.at_owner("large", 5 << 20) == step * (5 << 20)
+
+
+@pytest.mark.cell(processes=2, seconds=20)
+@pytest.mark.parametrize("is_stored", [False, True], ids=["handed over", "stored"])
+@pytest.mark.parametrize("earlier", [EIGHTH])
+async def test_ordinary_fields_pass_through_an_upgrade_and_a_rollback(earlier, is_stored, tmp_path):
+    store, sent = str(tmp_path) if is_stored else "", []
+    async with APP_IN_USE, contextlib.AsyncExitStack() as stack:
+        network = stack.enter_context(contextlib.closing(Network()))
+        seed = f"{network.host(1)}:7946"
+        node = await stack.enter_async_context(gossip.Node("caller", bind=seed))
+        await stack.enter_async_context(values_app.app.run(node, serve=False))
+        former = contextlib.AsyncExitStack()
+        for step, release in enumerate([earlier, None, earlier]):
+            if is_stored:  # so that only the store has the entry
+                await former.aclose()
+            current = await stack.enter_async_context(contextlib.AsyncExitStack())
+            started = worker(f"w{step}", network.host(2 + step), [seed], release, store)
+            await current.enter_async_context(started)
+            await former.aclose()
+            former = current
+            for zone in UTC, timezone(timedelta(hours=-3.5)), ZoneInfo("Europe/Berlin"):
+                sent.append(values_app.an_order(datetime(2030, 1, 2, 3, 4, 5, step, zone)))
+                assert await values_app.order.at_owner("alice", sent[-1]) == sent

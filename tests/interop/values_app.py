@@ -4,10 +4,14 @@ Arguments: its name, its address, and its seeds.
 """
 
 import asyncio
+import enum
 import logging
 import sys
 from dataclasses import dataclass, field
-from datetime import date
+from datetime import date, datetime, timedelta
+from decimal import Decimal
+from typing import Literal
+from uuid import UUID, uuid4
 
 import pydantic
 
@@ -24,8 +28,44 @@ class Room:
     lines: list[str | Author | tuple[date, int]] = field(default_factory=list)
 
 
+State = enum.Enum("State", {"OPEN": "open", "PAID": "paid"})
+Extras = enum.Flag("Extras", ["WRAPPED", "INSURED"])
+
+
+@dataclass
+class Delivery:
+    day: date | None
+    within: timedelta
+    extras: Extras
+    signed: datetime | None = None
+
+
+class Order(pydantic.BaseModel):
+    id: UUID
+    at: datetime
+    paid: pydantic.AwareDatetime
+    price: Decimal
+    kind: Literal["gift", "own"]
+    state: State
+    delivery: Delivery
+
+
+def an_order(at):
+    delivery = Delivery(at.date(), timedelta(seconds=-1.5), Extras.WRAPPED | Extras.INSURED)
+    return Order(
+        id=uuid4(), at=at, paid=at, price="9.50", kind="own", state="paid", delivery=delivery
+    )
+
+
 app = gossip.App("chat")
 rooms: dict[str, Room] = {}
+orders: dict[str, list[Order]] = {}
+
+
+@app.function(handover=orders, timeout=60)
+async def order(customer: str, new: Order) -> list[Order]:
+    orders.setdefault(customer, []).append(new)
+    return orders[customer]
 
 
 @app.function(handover=rooms, timeout=60)

@@ -12,7 +12,7 @@ from typing import Any
 from gossip._app.values.annotations import evaluate, own_annotations
 from gossip._app.values.defaults import note_default
 from gossip._app.values.records import Compile, keeping_fields, warn_of_constructor
-from gossip._native.values import Adapted, Converter, Model, Notes, Plain
+from gossip._native.values import Adapted, Converter, FastAwareDatetime, Model, Notes, Plain
 
 _set = object.__setattr__
 _MISSING = object()
@@ -155,7 +155,7 @@ def _is_default(declared: Any, value: object) -> bool:
 
 def scalar(kind: Any) -> Converter:
     """For a type such as `HttpUrl` or `EmailStr`, which is sent in pydantic's JSON form."""
-    from pydantic import TypeAdapter
+    from pydantic import AwareDatetime, TypeAdapter
 
     adapter = TypeAdapter(kind)
 
@@ -171,4 +171,7 @@ def scalar(kind: Any) -> Converter:
         if type(copy) is not type(value) or differs:
             notes.lose(f"pydantic changes a {type(value).__name__} that is sent as {kind.__name__}")
 
-    return Adapted(None, Plain(), dump, adapter.validate_python, check=check)
+    general = Adapted(None, Plain(), dump, adapter.validate_python, check=check)
+    if kind is AwareDatetime:
+        return FastAwareDatetime(general, adapter.validator.validate_python)
+    return general

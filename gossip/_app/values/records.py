@@ -151,6 +151,7 @@ def dataclass(kind: Any, compile: Compile, private: bool) -> Converter:
                 notes.lose(f"{kind.__name__}.{name} is not a field, and is not sent")
 
     known = {"__orig_class__", *fields, *_cached_properties(kind)}
+    has_dict = hasattr(kind, "__getattr__") or any("__dict__" in vars(it) for it in kind.__mro__)
     if keywords is None:
         required = fields.keys() - defaults.keys()
     else:
@@ -162,7 +163,8 @@ def dataclass(kind: Any, compile: Compile, private: bool) -> Converter:
         required,
         build,
         direct=_only_sets_fields(kind),
-        inspect=inspect_attributes if private or keywords is None else None,
+        inspect=inspect_attributes if has_dict and (private or keywords is None) else None,
+        known=known,
     )
 
 

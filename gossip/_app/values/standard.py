@@ -6,7 +6,8 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from enum import Enum
+from enum import Enum, EnumType
+from inspect import getattr_static, isfunction
 from ipaddress import (
     IPv4Address,
     IPv4Interface,
@@ -17,6 +18,7 @@ from ipaddress import (
 )
 from operator import attrgetter
 from pathlib import Path, PosixPath, PurePath, PurePosixPath, PureWindowsPath
+from types import NoneType
 from typing import Any
 from uuid import UUID
 
@@ -24,6 +26,13 @@ from gossip._native.values import (
     Adapted,
     Collection,
     Converter,
+    FastDate,
+    FastDatetime,
+    FastDecimal,
+    FastEnum,
+    FastLiteral,
+    FastTimedelta,
+    FastUuid,
     FixedTuple,
     Notes,
     Plain,
@@ -46,17 +55,20 @@ _FACTORIES = {
 }
 """The default factories that a peer may name."""
 
+_LITERALS = (NoneType, bool, int, str, bytes)
+
 
 def simple(kind: object) -> Converter | None:
     """The converter for a class that has no arguments, if it is one of these."""
     if kind is timedelta:
         parts = FixedTuple([Scalar(int)] * 3)
         to_parts = attrgetter("days", "seconds", "microseconds")
-        return Adapted(timedelta, parts, to_parts, lambda parts: timedelta(*parts))
+        return FastTimedelta(Adapted(timedelta, parts, to_parts, lambda parts: timedelta(*parts)))
     if kind is Decimal:  # pydantic leaves a default such as 0 an int
-        return Adapted(
+        general = Adapted(
             Decimal, Scalar(str), lambda it: str(Decimal(it)), Decimal, accepted=(Decimal, int)
         )
+        return FastDecimal(general)
     if kind is bytearray:
         return Adapted(bytearray, Scalar(bytes), bytes, bytearray)
     if kind is PurePath:
@@ -68,7 +80,9 @@ def simple(kind: object) -> Converter | None:
         return None
     arrives, parse = _TEXTS[kind]
     check = _refuse_other_text if kind in (date, IPv4Address, IPv6Address) else None
-    return Adapted(arrives, Scalar(str), str, parse, check=check)
+    general = Adapted(arrives, Scalar(str), str, parse, check=check)
+    fast = {UUID: FastUuid, date: FastDate, datetime: FastDatetime}.get(arrives)
+    return general if fast is None else fast(general)
 
 
 def _refuse_other_text(value: object, notes: Notes) -> None:
@@ -79,7 +93,18 @@ def _refuse_other_text(value: object, notes: Notes) -> None:
 
 
 def enum(kind: type[Enum]) -> Converter:
-    return Adapted(kind, Plain(), attrgetter("value"), kind)
+    general = Adapted(kind, Plain(), attrgetter("value"), kind)
+    return FastEnum(general, kind._value2member_map_) if _is_ordinary(kind) else general
+
+
+def _is_ordinary(kind: type[Enum]) -> bool:
+    """Whether none of the program's code runs to get a member's value, or a value's member."""
+    return (
+        getattr_static(kind, "value") is vars(Enum)["value"]
+        and type(kind).__call__ is EnumType.__call__
+        and kind.__new__ is Enum.__new__
+        and not isfunction(kind.__getattribute__)
+    )
 
 
 def enum_or_value(kind: type[Enum]) -> Converter:
@@ -89,7 +114,9 @@ def enum_or_value(kind: type[Enum]) -> Converter:
         kind(value)
         return value
 
-    return Variant(enum(kind), Adapted(None, Plain(), checked, checked))
+    values = [*kind._value2member_map_] if _is_ordinary(kind) else []
+    pairs = [(each, each) for each in values if type(each) in _LITERALS]
+    return Variant(enum(kind), FastLiteral(Adapted(None, Plain(), checked, checked), pairs))
 
 
 def literal(choices: tuple[Any, ...]) -> Converter:
@@ -111,7 +138,13 @@ def literal(choices: tuple[Any, ...]) -> Converter:
         if type(copy := decode(encode(value))) is not type(value):
             notes.lose(f"{value!r} arrives as {copy!r}")
 
-    return Adapted(None, Plain(), encode, decode, check=check)
+    general = Adapted(None, Plain(), encode, decode, check=check)
+    pairs = [*zip(choices, encoded, strict=True)]
+    fits_table = all(
+        type(plain) in _LITERALS and type(choice).__eq__ in (object.__eq__, type(plain).__eq__)
+        for choice, plain in pairs
+    )
+    return FastLiteral(general, pairs) if fits_table else general
 
 
 def deque_of(item: Converter) -> Converter:

@@ -20,10 +20,6 @@ from collections import deque
 
 from gossip.errors import ArgumentError, RequestError, TimeoutExpired
 
-cdef extern from "Python.h":
-    char* PyByteArray_AsString(object array)
-    int PyByteArray_Resize(object array, Py_ssize_t size) except -1
-
 cdef enum:
     HEADER_BYTES = 6            # the length of name and data (4), the kind, the length of the name
     ID_BYTES = 8
@@ -461,31 +457,24 @@ cdef class Parser:
         self.stopped, self.rest, self.needed = True, bytearray(), 0
 
     def feed(self, bytes data not None):
-        cdef const uint8_t* at = <const uint8_t*>PyBytes_AsString(data)
-        cdef Py_ssize_t left = len(data), missing
+        cdef Py_ssize_t start = 0, end
         # Copy only the bytes that complete a partial frame. The frames after it are read in place.
         while self.needed and not self.stopped:
-            missing = self.needed - len(self.rest)
-            self.keep(at, min(missing, left))
-            if missing > left:
+            end = start + self.needed - len(self.rest)
+            self.rest += data[start:end]
+            if end > len(data):
                 return
-            at, left = at + missing, left - missing
-            completed, self.rest, self.needed = self.rest, bytearray(), 0
-            self.parse(<const uint8_t*>PyByteArray_AsString(completed), len(completed))
-        self.parse(at, left)
+            start, completed, self.rest, self.needed = end, bytes(self.rest), bytearray(), 0
+            self.parse(completed, 0)
+        self.parse(data, start)
 
-    cdef int keep(self, const uint8_t* at, Py_ssize_t size) except -1:
-        cdef Py_ssize_t kept = len(self.rest)
-        PyByteArray_Resize(self.rest, kept + size)
-        memcpy(PyByteArray_AsString(self.rest) + kept, at, size)
-        return 0
-
-    cdef int parse(self, const uint8_t* at, Py_ssize_t left) except -1:
-        cdef Py_ssize_t size, named
+    cdef int parse(self, bytes data, Py_ssize_t start) except -1:
+        cdef const uint8_t* at = <const uint8_t*>PyBytes_AsString(data) + start
+        cdef Py_ssize_t left = len(data) - start, size, named
         while left and not self.stopped:
             size = HEADER_BYTES if left < HEADER_BYTES else self.frame_size(at)
             if left < size:
-                self.keep(at, left)
+                self.rest += copy_of(at, left)
                 self.needed = size
                 break
             named = at[5]

@@ -104,3 +104,5 @@ def test_the_service_of_the_manual_counts():
     exec(block("docs/functions.md", "FastAPI("), service)
     with TestClient(service["app"]) as client:
         assert [client.post("/rooms/r7?text=hi").json() for _ in range(2)] == [1, 2]
+        service["rooms"]["r7"] *= 50
+        assert client.post("/rooms/r7?text=hi").json() == 100

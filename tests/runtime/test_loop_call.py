@@ -70,7 +70,8 @@ async def test_waiting_tasks_share_one_check_for_each_interval(target):
     assert len(target.checks) <= 1 + (now() - began) / loop_call._RECHECK_SECONDS
     tasks.pop(0).cancel()  # the task that has set the timer
     target.close()
-    await asyncio.wait(tasks, timeout=SECONDS_MAX)
+    async with asyncio.timeout(SECONDS_MAX):
+        await asyncio.wait(tasks)
     assert {type(task.exception()) for task in tasks} == {ClosedError}
 
 

@@ -5,7 +5,7 @@
 The service answers a line of JSON over TCP. Its node has no subscriber. One process plays the other
 members: it answers their pings, and under churn 10 of them join and 10 leave each second. They
 serve no streams, so the node makes no push/pulls. Requests are due each millisecond, and one that
-must wait for its predecessor counts from its due time. Prints the table of docs/embedding.md.
+must wait for its predecessor counts from its due time. Prints the table of docs/internals/gil.md.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ from bench.routing import clients, results, server, trial
 from bench.routing.faults import FAULTS, MIXED, OF_ONE_SERVER
 from bench.support.tables import machine
 
-RECIPE = Path(__file__).resolve().parents[2] / "docs/recipes/call-another-service.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/internals/routing.md"
 BEGIN, END = "<!-- measured: begin -->", "<!-- measured: end -->"
 
 LAG_MAX = 0.25
@@ -59,7 +59,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--rounds", type=int, default=2, help="of each fault")
     add("--tries", type=int, default=3, help="of a round, while the machine is too busy")
     add("--seed", type=int, default=1)
-    add("--write-recipe", action="store_true", help="run all clients, and write the recipe's table")
+    add("--write-recipe", action="store_true", help="run all clients, and write the manual's table")
     options = parser.parse_args()
     if min(options.rounds, options.tries) < 1:
         parser.error("--rounds and --tries must be at least 1")
@@ -109,7 +109,7 @@ def measure(fault: str, options: argparse.Namespace, found: results.Results) -> 
 def write_recipe(found: results.Results) -> None:
     heading = f"Measured on {time.strftime('%Y-%m-%d')}: {machine()}."
     section = "\n\n".join([BEGIN, results.recipe_table(found), heading, END])
-    RECIPE.write_text(re.sub(f"(?s){BEGIN}.*{END}", lambda _: section, RECIPE.read_text()))
+    PAGE.write_text(re.sub(f"(?s){BEGIN}.*{END}", lambda _: section, PAGE.read_text()))
 
 
 def main() -> int:

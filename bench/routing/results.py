@@ -76,7 +76,7 @@ def failures(results: Results, clients: list[str]) -> Iterator[str]:
 
 
 def recipe_table(results: Results) -> str:
-    """The table of docs/recipes/call-another-service.md. It needs all clients."""
+    """The table of docs/internals/routing.md. It needs all clients."""
     kinds = RIVALS + ADAPTERS
 
     def percent(outcomes: list[Outcome]) -> str:

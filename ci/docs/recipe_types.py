@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.support.manual import PAGES, ROOT, read
+from tests.support.manual import PAGES, ROOT, find, read
 
 FOLDER = ROOT / "build/recipes"
 SIGNATURES = ROOT / "tests/app/test_typing.py"
@@ -31,7 +31,7 @@ DEFINES_SERVICES = re.compile(r"\b(as|import)\b.* services\b|services =")
 def write_programs() -> None:
     """A block without imports continues an earlier one, so it cannot be checked alone."""
     pages = [page for page in PAGES if page.startswith("docs/recipes/")]
-    for block in read(*pages, "docs/tasks.md"):
+    for block in [*read(*pages, "docs/tasks.md"), find("docs/testing.md", "import respx")]:
         if block.language == "python" and block.text.startswith(("import ", "from ")):
             name = Path(block.page).stem.replace("-", "_")
             padding = "\n" * (block.line - 1)  # so that an error names the line of the page

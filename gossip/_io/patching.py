@@ -1,4 +1,4 @@
-"""The switch for all wrapping of other packages' methods, which docs/web.md lists."""
+"""The switch for all wrapping of other packages' methods; see docs/internals/servers.md."""
 
 from __future__ import annotations
 

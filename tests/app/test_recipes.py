@@ -205,7 +205,7 @@ async def test_the_lock_of_the_web_page_holds_while_a_worker_stops(world, start)
 
 @gossip.sim.test(seeds=1)
 async def test_one_scrape_has_the_metrics_of_all_workers_that_answer(world, start):
-    source = block("docs/web.md", "FastAPI(") + block("docs/production.md", "add_api_route")
+    source = block("docs/web.md", "FastAPI(") + block("docs/monitoring.md", "add_api_route")
     workers = await start(world, source)
 
     async def calls_by_worker():

@@ -36,6 +36,8 @@ PROGRAMS = blocks(
     "docs/keys.md",
     "docs/blocking.md",
 )
+# test_recipes.py runs the route for metrics, which needs a web service.
+PROGRAMS += [each for each in blocks("python", "docs/monitoring.md") if "fastapi" not in each.text]
 # test_pages.py runs the configurations, which name files.
 PROGRAMS += [each for each in blocks("python", "docs/go-pools.md") if "NodeConfig" not in each.text]
 
@@ -102,8 +104,8 @@ def test_the_table_of_suspicions_holds_the_formulas() -> None:
         assert (float(low), float(high)) == (round(shortest, 1), round(longest, 1))
 
 
-def test_the_guide_names_every_event_and_every_status() -> None:
-    page = (ROOT / "docs/guide.md").read_text()
+def test_the_manual_names_every_event_and_every_status() -> None:
+    page = (ROOT / "docs/guide.md").read_text() + (ROOT / "docs/api/events.md").read_text()
     for name in (kind.__name__ for kind in gossip.Event.__args__):
         assert re.search(rf"^\| {name} \|", page, re.M), name
     for status in gossip.Status:

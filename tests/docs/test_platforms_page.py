@@ -10,11 +10,11 @@ import yaml
 import gossip
 from gossip._io.env_defaults import apply_environment
 from gossip._io.key_sources import find_keys
-from tests.support.manual import ROOT, block
+from tests.support.manual import ROOT
 
 
 def test_the_stack_file_gives_both_services_the_same_seeds_and_a_private_key(tmp_path, caplog):
-    stack = yaml.safe_load(block("docs/where-it-runs.md", "start-first"))
+    stack = yaml.safe_load((ROOT / "examples/compose/stack.yml").read_text())
     dockerfile = (ROOT / "examples/compose/Dockerfile").read_text()
     image = dict(re.findall(r"^(USER|EXPOSE) (.*)", dockerfile, re.MULTILINE))
     key = os.urandom(32)

@@ -83,7 +83,7 @@ async def test_each_client_reaches_a_service_and_an_ordinary_host():
 def test_the_mocks_answer_without_a_node(tmp_path):
     for name in "pytest_httpx", "responses", "respx":
         need(name)
-    tests = block("docs/recipes/call-another-service.md", "import respx")
+    tests = block("docs/testing.md", "import respx")
     (tmp_path / "test_caller.py").write_text(tests)
     printed = subprocess.check_output([sys.executable, "-m", "pytest"], cwd=tmp_path, text=True)
     assert "3 passed" in printed

@@ -14,6 +14,8 @@ from bench.support.figures import DECLARED, Figures, Limit
 from .source_tree import FILES
 
 PUBLISHED = [each for each in DECLARED.values() if each.readme]
+# A round has a wider gate than the other figures, because its time differs more between processors.
+ROUND = "12 µs; p99 26 µs"
 HELD_BY_TESTS = {
     "0.29 s": ("tests/interop/test_killed_server.py", "a_killed_server_is_known_within_a_second"),
     "0.47 s": ("tests/sim/test_silence.py", "a_lost_host_within_six_tenths_of_a_second"),
@@ -22,18 +24,22 @@ HELD_BY_TESTS = {
 }
 
 
-def test_each_figure_of_the_readme_has_a_gate_or_a_test():
+def test_each_figure_of_the_readme_has_a_gate():
     section = FILES["README.md"].split("\n## Figures\n")[1].split("\n## ")[0]
     _, *results = re.findall(r"^\| .* \| (.*) \|$", section, re.M)
-    held = {*HELD_BY_TESTS, *(figure.readme for figure in PUBLISHED)}
+    held = {ROUND, *(figure.readme for figure in PUBLISHED)}
     assert [it for it in results if not any(words in it for words in held)] == []
     assert [words for words in held if not any(words in it for it in results)] == []
+    assert DECLARED["round_p50_10000"].gate
+    assert DECLARED["round_p99_10000"].gate
+
+
+def test_the_main_figures_of_failures_have_a_test():
+    assert [words for words in HELD_BY_TESTS if words not in FILES["docs/performance.md"]] == []
     assert [name for path, name in HELD_BY_TESTS.values() if name not in FILES[path]] == []
 
 
-@pytest.mark.parametrize(
-    "figure", [it for it in PUBLISHED if it.name != "deploy_p99"], ids=lambda figure: figure.name
-)
+@pytest.mark.parametrize("figure", PUBLISHED, ids=lambda figure: figure.name)
 def test_a_published_figure_cannot_fall_to_two_thirds(figure):
     assert figure.gate.allows(figure.published)
     assert figure.gate.most < figure.published * 1.5 or figure.gate.least > figure.published / 1.5

@@ -15,7 +15,7 @@ import gossip
 import gossip.sim
 from gossip.consensus import Group, LeadLost
 from tests.support import snippets
-from tests.support.manual import block, blocks
+from tests.support.manual import block, blocks, find
 from tests.virtual.programs import member, pool
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -26,7 +26,10 @@ def example(path):
     return runpy.run_path(str(ROOT / "examples" / path))
 
 
-@pytest.mark.parametrize("snippet", blocks("python", "docs/guide.md"), ids=str)
+PROGRAMS = [*blocks("python", "docs/guide.md"), find("docs/monitoring.md", "node.stats()")]
+
+
+@pytest.mark.parametrize("snippet", PROGRAMS, ids=str)
 @gossip.sim.test(seeds=1)
 async def test_a_program_of_the_guide(world, snippet):
     async with contextlib.AsyncExitStack() as stack:

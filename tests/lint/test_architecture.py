@@ -11,7 +11,8 @@ TREE = PAGE.split("## Layers")[1].split("```")[1]
 
 
 def test_every_file_that_is_named_exists() -> None:
-    named = set(re.findall(r"[\w/.]*\w\.(?:py|pyi|pyx|pxd|pxi)\b", PAGE))
+    text = PAGE + FILES["docs/internals/source.md"]
+    named = set(re.findall(r"[\w/.]*\w\.(?:py|pyi|pyx|pxd|pxi)\b", text))
     assert len(named) > 30
     assert [
         name for name in sorted(named) if not any(f"/{path}".endswith(f"/{name}") for path in FILES)

@@ -414,7 +414,10 @@ class Config(Value):
         "off",
     ] = 30.0
     heal_time: Annotated[
-        float, Seconds(0, YEAR), "how long a node keeps trying to reconnect to a failed member"
+        float,
+        Seconds(0, YEAR),
+        "how long a node keeps trying to reconnect to a failed member. Missing seeds are tried "
+        "without a time limit, unless you change this value",
     ] = 86400.0
     crash_evidence: Annotated[
         bool,

@@ -55,6 +55,9 @@ spec:
           env:
             - {name: GOSSIP_BIND, value: "0.0.0.0:7946-7948"}    # three ports for each worker
             - {name: GOSSIP_SEEDS, value: views-pool}
+            # Give each new environment its own label, so that a reused pod address cannot merge two
+            # pools. Do not add one to a running pool: its old and new pods would not meet.
+            # - {name: GOSSIP_LABEL, value: staging}
             - {name: GOSSIP_KEY_FILE, value: /etc/gossip/gossip.key}
           readinessProbe:             # uvicorn listens only when the node and its apps have started
             tcpSocket: {port: 8000}

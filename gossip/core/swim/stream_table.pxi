@@ -14,6 +14,7 @@ cdef enum SessionRole:
     SESSION_WATCH              # a TCP ping that opens a watch connection; watch_connections.pxi
     SESSION_CONFLICT_CHECK                # a TCP ping of an address conflict check
     SESSION_SOURCE             # a TCP ping that asks for this node's source address
+    SESSION_NAME_CHECK         # a TCP ping that shows whether a member still has its address
     SESSION_USER_MESSAGE
     SESSION_REQUEST           # a user message that expects a response
     SESSION_LAYER              # a request of the upper layer

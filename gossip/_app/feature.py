@@ -85,6 +85,10 @@ class Feature(Generic[D]):
         """Called when a session has begun. The peer's `status` has not been validated. To ignore
         the peer, raise WrongTypeError, as a `Codec` does for an invalid value."""
 
+    def on_status(self, peer: Peer, status: Any) -> None:
+        """Called with the peer's present status, after `app.request_statuses`. It may raise
+        WrongTypeError."""
+
     def on_close(self, peer: Peer, orderly: bool) -> None:
         """Called when a session has ended. If not `orderly`, the connection broke, and the member
         may still be running: see `app.is_alive`."""

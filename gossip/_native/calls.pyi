@@ -35,10 +35,10 @@ class Receiver:
 
     `fields` returns the fields of a `function.call` message. Its argument `left` is how many
     seconds the caller will still wait. `extra` is how many seconds longer than that the function
-    may run, once it has started.
+    may run, once it has started. After the time `_renew_at`, it also calls `Callee.renew`.
     """
 
-    _measured = _offset = 0.0
+    _renew_at = _offset = 0.0
     has_clock: bool
     windows: dict[str, Any]
     def __init__(self, limits: ModuleType) -> None: ...

@@ -141,13 +141,17 @@ async def test_a_call_that_is_cancelled_at_any_step_keeps_no_place(world, steps)
     assert (queue.running, queue.waiting) == (has_place, 0)
 
 
+@pytest.mark.parametrize(
+    ("reading", "estimate"), [(605, 610), (615, 615), (595, 605), (float("nan"), 610)]
+)
 @once
-async def test_the_estimate_of_a_clock_stays_behind_one_that_drifts(world):
+async def test_a_late_reading_moves_the_estimate_only_as_far_as_it_proves(world, reading, estimate):
     callee = Callee(500.0)
-    await asyncio.sleep(1000)
-    assert (
-        1499.8 < callee.clock_at(time.monotonic()) <= 500 + 1000 * (1 - limits.CLOCK_DRIFT) + 1e-6
-    )
+    await asyncio.sleep(100)
+    callee.renew()
+    await asyncio.sleep(10)
+    callee.on_reading(reading)
+    assert callee.clock_at(time.monotonic()) == pytest.approx(estimate)
 
 
 @pytest.mark.parametrize(

@@ -260,9 +260,9 @@ async def test_a_task_that_outlives_its_call_waits_like_any_other_caller(world, 
 
 
 @gossip.sim.test(seeds=1)
-async def test_the_allowance_for_drift_in_an_old_session_is_not_reported_as_overload(world):
+async def test_an_estimate_of_a_clock_that_is_behind_is_not_reported_as_overload(world):
     owner, caller = await Pool(world, declaring(timeout=10, concurrency=1)).add(2)
-    caller.app._features.running(Calls).callees["w0"]._measured -= 8.5 / limits.CLOCK_DRIFT
+    caller.app._features.running(Calls).callees["w0"]._offset -= 8.5
     await asyncio.gather(*(on(caller, caller.rest.at("w0", number, 1)) for number in range(2)))
     assert (owner.began, stats_of(owner)["refused_total"]) == ([0, 1], 0)
     assert owner.node.problems() == ()

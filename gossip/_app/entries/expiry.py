@@ -6,7 +6,7 @@ Only monotonic clocks count. An entry that moves takes along how long it has bee
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Container, Iterable, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 
 from gossip._app import limits
 from gossip._app.context import AppContext
@@ -15,9 +15,15 @@ from gossip._app.entries.readers import Readers
 from gossip._app.ownership.view import key_bytes
 
 
-def sweep_pause(expire_after: float, entries: int) -> float:
-    """It grows with the number of entries, so that sweeps take a few percent of a processor."""
-    return min(expire_after / limits.EXPIRY_STEPS, limits.SWEEP_SECONDS_MAX) + 0.01 + entries * 2e-5
+def sweep_pauses(expire_after: float, entries: Callable[[], int]) -> Iterator[float]:
+    """Yields the pause before each sweep. The first ones are short, because a worker may be
+    replaced within seconds. All grow with the number of entries, so that sweeps take a few percent
+    of a processor."""
+    longest = min(expire_after / limits.EXPIRY_STEPS, limits.SWEEP_SECONDS_MAX)
+    pause = min(limits.FIRST_SWEEP_SECONDS, longest)
+    while True:
+        yield pause + 0.01 + entries() * 2e-5
+        pause = min(2 * pause, longest)
 
 
 class Expiry:
@@ -60,8 +66,8 @@ class Expiry:
             self._used[data] = max(used, self._used.get(data, used))
 
     async def _sweep_forever(self) -> None:
-        while True:
-            await asyncio.sleep(sweep_pause(self._seconds, len(self._entries)))
+        for pause in sweep_pauses(self._seconds, lambda: len(self._entries)):
+            await asyncio.sleep(pause)
             await self._sweep()
 
     async def _sweep(self) -> None:

@@ -35,6 +35,7 @@ class Served(Service):
         refused: how many calls did not run for lack of room or time.
         failovers: how often this member has sent a call to another member than the key's owner.
         cycle: a text about calls that wait for each other, appended to the report of an overload.
+        lacks_cpu: whether the last call that was late in this overload had a free place.
         reading_seconds: how long the last call has run as a reader; see readers.py.
     """
 
@@ -49,6 +50,7 @@ class Served(Service):
         self.overloaded_at, self.failovers = -inf, 0
         self.symptoms = Symptoms(self, runs)
         self.cycle = ""
+        self.lacks_cpu = False
         self.reading_seconds = 0.0
 
     def describe_cycle(self, nesting: Nesting) -> str:
@@ -157,7 +159,7 @@ class Admission:
                     if peer.congested:
                         waits_for = "caller"
                         await self._drain(peer)
-                    waits_for = "place"
+                    waits_for = "loop" if served.queue.has_room() else "place"
                     await served.queue.enter_as(nesting, deadline)
                     ready = key is None or is_held() or served.may_run(key)
                     if ready and not peer.congested and monotonic() < start_by:
@@ -177,9 +179,13 @@ class Admission:
         now, queue = self._app.loop.time(), served.queue
         queue.first_refusal = min(queue.first_refusal, now)
         is_repeated = is_short and began > queue.first_refusal + limits.RECHECK_SECONDS
+        lacks_cpu = waits_for != "place" and queue.has_room()
         if is_repeated or now >= (began + deadline) / 2:
+            served.lacks_cpu = lacks_cpu
             self.note_overload(served, refused=True)
             self._note_cycle(served, nesting)
+        if lacks_cpu:
+            return not_now(b"could not begin it in time: its event loop is busy, or lacks CPU time")
         reason = "waited too long for other calls, because of `concurrency`"
         return not_now((reason + served.describe_cycle(nesting)).encode(errors="replace"))
 
@@ -227,7 +233,7 @@ class Admission:
             if monotonic() - served.overloaded_at <= 1:
                 self._app.note_problem("overload", name, self._overload_text(served))
             await asyncio.sleep(1)
-        served.overloaded_at, served.cycle = -inf, ""
+        served.overloaded_at, served.cycle, served.lacks_cpu = -inf, "", False
         self._app.resolve_problem("overload", name)
 
     def _overload_text(self, served: Served) -> str:

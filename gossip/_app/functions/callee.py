@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from math import isfinite
 
 from gossip._app import limits
@@ -15,22 +16,30 @@ class Callee(Receiver):
     """The clock of another member, and the calls that wait to be sent to it.
 
     A call may lie in a buffer for long, as while its receiver's loop is blocked. So it carries the
-    time by which it must begin, on the receiver's clock. The estimate of that clock is never ahead,
-    unless a clock has stood still. The receiver corrects an estimate that is too far off.
+    time by which it must begin, on the receiver's clock. Clocks drift, so the caller reads that
+    clock again from time to time. The receiver also corrects an estimate that is too far off.
 
     Args:
         clock: a reading of the member's monotonic clock; None for a member of 0.4.0.
         reads_nesting: whether the member understands the nesting data in a call. If not, that data
             is left out of calls to it; see nesting.py.
+        request_clock: asks the member for a reading, which must be passed to `on_reading`.
     """
 
-    def __init__(self, clock: float | None, reads_nesting: bool = True) -> None:
+    def __init__(
+        self,
+        clock: float | None,
+        reads_nesting: bool = True,
+        request_clock: Callable[[], None] = lambda: None,
+    ) -> None:
         super().__init__(limits)
         self.has_clock = clock is not None
         self.reads_nesting = reads_nesting
         self.has_ended = False  # the member has closed, and has begun no unanswered call
-        self._measured = monotonic()
-        self._offset = (clock or 0.0) - self._measured
+        self._offset = (clock or 0.0) - monotonic()
+        self._renew_at = monotonic() + limits.PEER_CLOCK_SECONDS
+        self._request_clock = request_clock
+        self._requested_at: float | None = None
         self.windows: dict[str, CallQueue] = {}
         self._nested_windows: dict[tuple[str, int], CallQueue] = {}
 
@@ -38,7 +47,22 @@ class Callee(Receiver):
         """Takes a reading from the response to a request that was sent at `sent`."""
         now = monotonic()
         if isfinite(clock) and not clock <= self.clock_at(now) <= clock + now - sent:
-            self._measured, self._offset = now, clock - now
+            self._offset = clock - now
+
+    def renew(self) -> None:
+        """Asks for a new reading, unless the last one is recent or has not arrived yet."""
+        if self.has_clock and (now := monotonic()) > self._renew_at:
+            self._renew_at = now + limits.PEER_CLOCK_SECONDS
+            if self._requested_at is None:
+                self._requested_at = now
+                self._request_clock()
+
+    def on_reading(self, clock: float) -> None:
+        """The reading was taken at some time between the request and now. The estimate moves only
+        as far as that proves necessary, so a blocked event loop does not distort it."""
+        requested_at, self._requested_at = self._requested_at, None
+        if requested_at is not None and isfinite(clock):
+            self._offset = min(max(self._offset, clock - monotonic()), clock - requested_at)
 
     def window(self, spec: FunctionSpec, depth: int = 0) -> CallQueue:
         """Limits the unanswered calls of a function. Further ones wait in the caller, where they

@@ -96,7 +96,8 @@ class Symptoms:
                 "one key has most of these calls, and a key has only one owner: make the function "
                 "faster, raise its concurrency, or split that key"
             )
-        if self._served.waiting and self._served.running < self._spec.concurrency // 2:
+        served = self._served
+        if served.lacks_cpu or (served.waiting and served.running < self._spec.concurrency // 2):
             return (
                 "few calls run, so a higher concurrency does not help: give this worker more CPU "
                 "time, make the function faster, or add workers"

@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from gossip._app import limits
+from gossip._app.backoff import retry_pause
 from gossip._app.context import AppContext
 from gossip._app.messages import Peer
 from gossip._app.ownership.members import Member
@@ -52,13 +53,19 @@ class Asks:
         with suppress(RequestError, TimeoutExpired):
             released = await self._message.request(peer, 2 * limits.ASK_SECONDS, term, name, key)
         if not released:
-            await asyncio.sleep(limits.REFUSED_SECONDS)
+            await asyncio.sleep(self._pause_after_refusal(member))
         elif (term, phase) == (self._term(), member.role.phase):
             if len(member.term.answers) >= limits.ANSWERS_MAX:
                 member.term.answers.clear()
             member.term.answers.add((name, key))
+            member.term.refuses_since = None
         self._asking.remove((member, name, key))
         self._app.notify()
+
+    def _pause_after_refusal(self, member: Member) -> float:
+        now = self._app.loop.time()
+        member.term.refuses_since = member.term.refuses_since or now
+        return retry_pause(limits.REFUSED_SECONDS, now - member.term.refuses_since)
 
     async def _on_ask(self, peer: Peer, term: int, name: str, key: bytes) -> bool:
         if self._answering >= limits.CALLS_MAX:

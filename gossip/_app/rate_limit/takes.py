@@ -18,6 +18,7 @@ from typing import Any, TypeAlias
 from uuid import UUID
 
 from gossip._app import limits
+from gossip._app.backoff import retry_pause
 from gossip._app.context import AppContext
 from gossip._app.messages import Peer
 from gossip._app.rate_limit import clock_ticks
@@ -208,7 +209,9 @@ class Takes:
                     return outcome
                 pause *= 2
         # The key may wait for a sick member, and must not hold up the takes of other keys.
-        while not (outcome := await self._attempt(take, limits.RETRY_SECONDS)):
+        began, pause = self._app.loop.time(), limits.RETRY_SECONDS
+        while not (outcome := await self._attempt(take, pause)):
+            pause = retry_pause(limits.RETRY_SECONDS, self._app.loop.time() - began)
             if take.asked in self.names:
                 self._probe(self.names[take.asked])
         return outcome

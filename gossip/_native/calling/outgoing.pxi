@@ -1,21 +1,23 @@
 # A call in its caller. Waits, retries and errors are in functions/feature.py.
 
 cdef class Receiver:
-    cdef public double _measured, _offset
+    cdef public double _renew_at, _offset
     cdef public bint has_clock
     cdef public dict windows
-    cdef double clock_drift, wait_fraction
+    cdef double wait_fraction
 
     def __init__(self, limits):
-        self.clock_drift, self.wait_fraction = limits.CLOCK_DRIFT, limits.WAIT_FRACTION
+        self.wait_fraction = limits.WAIT_FRACTION
 
     cpdef double clock_at(self, double now) except? -1:
-        return now + self._offset - (now - self._measured) * self.clock_drift
+        return now + self._offset
 
     cpdef list fields(self, name, data, key, chain, trace, double now, double left, double extra):
         cdef double start_by = Receiver.clock_at(self, now) + left * self.wait_fraction
         cdef Places window = self.windows[name]
         cdef double timeout = left + extra
+        if now > self._renew_at:
+            self.renew()
         return [name, data, key is not None, timeout, chain, trace, start_by, window.overloaded]
 
 

@@ -4,6 +4,7 @@ checkout, on the same seeds. Exits with 1 if the checkout is worse.
     python -m tests.compare build/peers/released/COMMIT . --short
     python -m tests.compare build/peers/released/COMMIT . --processes --jobs 4
     python -m tests.compare build/peers/released/COMMIT . --all-rows --only 'app: deploy'
+    python -m tests.compare . . --aged
 """
 
 import argparse
@@ -42,7 +43,9 @@ def parse_arguments():
     add("checkout", type=package_folder, help="another such folder")
     add("--only", action="append", metavar="TEXT", help="troubles whose name begins so; * is any")
     add("--short", action="store_true", help="the troubles of the short form, with one seed")
-    add("--processes", action="store_true", help="the troubles of real processes, once each")
+    form = parser.add_mutually_exclusive_group().add_argument
+    form("--processes", action="store_true", help="the troubles of real processes, once each")
+    form("--aged", action="store_true", help="the second folder plays in aged pools, with one seed")
     add("--seeds", type=positive, help="seeds for each trouble; rows in doubt get more (default 3)")
     add("--jobs", type=positive, default=1, help="processes at a time (default 1)")
     add("--all-rows", action="store_true", help="also print the rows that are not worse")
@@ -50,12 +53,13 @@ def parse_arguments():
     return parser.parse_args()
 
 
-def print_table(title, rows):
+def print_table(options, title, rows):
     if not rows:
         return
     troubles = max(len(row.trouble) for row in rows)
     measures = max(len(row.measure) for row in rows)
-    print(f"\n{title}\n{'':{troubles + measures + 2}}  release checkout    noise seeds")
+    builds = "  fresh     aged" if options.aged else "release checkout"
+    print(f"\n{title}\n{'':{troubles + measures + 2}}  {builds}    noise seeds")
     for row in rows:
         figures = fmean(row.release), fmean(row.checkout), row.noise
         columns = " ".join(f"{figure:8.1f}" for figure in figures)
@@ -67,6 +71,8 @@ def print_command(options, trouble, seeds):
     arguments = "--all-rows", "--seeds", str(seeds), "--only", trouble
     if options.processes:
         arguments += ("--processes",)
+    if options.aged:
+        arguments += ("--aged",)
     print(f"\nTo repeat one trouble:\n{shlex.join([*command, *arguments])}")
 
 
@@ -77,12 +83,14 @@ def report(options, rows, ordered):
     unexplained = [row for row in grown if not verdict.reason_for(row, ordered)]
     worse = [row for row in unexplained if row.is_worse]
     if options.all_rows:
-        print_table("All rows (means; less is better):", rows)
+        print_table(options, "All rows (means; less is better):", rows)
     for reason in sorted(reasons):
         covered = [row for row in grown if verdict.reason_for(row, ordered) == reason]
-        print_table(f"Intended: {reason}", covered)
-    print_table("Higher, but possibly by chance:", [r for r in unexplained if not r.is_worse])
-    print_table("WORSE than the release:", worse)
+        print_table(options, f"Intended: {reason}", covered)
+    print_table(
+        options, "Higher, but possibly by chance:", [r for r in unexplained if not r.is_worse]
+    )
+    print_table(options, f"WORSE than {'a fresh pool' if options.aged else 'the release'}:", worse)
     if worse:
         print_command(options, worse[0].trouble, len(worse[0].release))
     return worse
@@ -99,8 +107,8 @@ def run(options, release, checkout):
     if options.list:
         print(*troubles, sep="\n")
         return 0
-    seeds = options.seeds or (1 if options.short or options.processes else 3)
-    ordered = verdict.ordered_differences()
+    seeds = options.seeds or (1 if options.short or options.processes or options.aged else 3)
+    ordered = verdict.ordered_differences(verdict.AGED if options.aged else verdict.ORDERED)
     try:
         rows = verdict.compare(release, checkout, troubles, seeds, ordered)
     except PlayError as error:
@@ -116,8 +124,8 @@ def run(options, release, checkout):
 def main():
     options = parse_arguments()
     with (
-        closing(Build(options.release, options.jobs, cached=True)) as release,
-        closing(Build(options.checkout, options.jobs, cached=False)) as checkout,
+        closing(Build(options.release, options.jobs, cached=not options.aged)) as release,
+        closing(Build(options.checkout, options.jobs, cached=False, aged=options.aged)) as checkout,
     ):
         return run(options, release, checkout)
 

@@ -22,10 +22,12 @@ class Build:
     Args:
         cached: keep the results in the user's cache folder. They stay valid as long as the package,
             the programs and Python are the same.
+        aged: play each trouble in an aged pool; see programs/aging.py.
     """
 
-    def __init__(self, folder, jobs, *, cached):
-        self.folder = folder
+    def __init__(self, folder, jobs, *, cached, aged=False):
+        assert not (cached and aged)
+        self.folder, self._aged = folder, aged
         self._cache = cache_folder(folder) if cached else None
         self._results = {}
         os.environ["PYTHONHASHSEED"] = "0"  # the order of a set would change a seeded run
@@ -36,13 +38,13 @@ class Build:
         self._processes.shutdown(cancel_futures=True)
 
     def troubles(self, *, short, processes):
-        return self._processes.submit(_names, short, processes).result()
+        return self._processes.submit(_names, short, processes, self._aged).result()
 
     def play(self, troubles, seeds):
         """Returns, for each trouble, the measures of each seed. No run is played twice."""
         runs = [(trouble, seed) for trouble in troubles for seed in seeds]
         missing = [run for run in runs if run not in self._results and not self._load(run)]
-        futures = {run: self._processes.submit(_play, *run) for run in missing}
+        futures = {run: self._processes.submit(_play, *run, self._aged) for run in missing}
         for run, future in futures.items():
             try:
                 self._results[run] = future.result()
@@ -91,14 +93,17 @@ def _import_from(folder):
     assert Path(gossip.__file__).parents[1] == folder, gossip.__file__
 
 
-def _names(short, processes):
+def _names(short, processes, aged):
     from tests.compare.programs.index import TROUBLES
 
     chosen = [each for each in TROUBLES.values() if each.has_processes == processes]
+    if aged:
+        return [each.name for each in chosen if (each.short_aged if short else each.ages)]
     return [each.name for each in chosen if each.short or not short]
 
 
-def _play(trouble, seed):
+def _play(trouble, seed, aged):
     from tests.compare.programs.index import TROUBLES
 
-    return TROUBLES[trouble].play(seed)
+    play = TROUBLES[trouble].play
+    return play(seed, aged=True) if aged else play(seed)

@@ -70,7 +70,7 @@ def test_an_intended_difference_covers_its_rows_up_to_its_bound(trouble, measure
 
 
 def test_each_intended_difference_names_troubles_and_measures_that_exist():
-    for difference in verdict.ordered_differences():
+    for difference in verdict.ordered_differences() + verdict.ordered_differences(verdict.AGED):
         assert all(matching(TROUBLES, pattern) for pattern in difference.troubles), difference
         assert {*difference.measures} <= verdict.NOISE.keys(), difference
 

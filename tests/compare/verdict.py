@@ -12,6 +12,7 @@ from pathlib import Path
 from statistics import fmean, variance
 
 ORDERED = Path(__file__).with_name("ordered.toml")
+AGED = Path(__file__).with_name("aged.toml")
 
 RELATIVE_NOISE = 0.2
 """The noise of a row is this share of the release's mean, plus the amount of its measure below."""
@@ -26,6 +27,9 @@ NOISE = {
     "slots not run": 0.5,
     "takes beyond the limit": 0.5,
     "threads": 4,
+    "gaps": 0.5,
+    "overtaken calls": 0.5,
+    "time of a call, ms": 0,
     "wrong exit codes": 0,
     "time to the exit, s": 1,
     "lost entries": 0,
@@ -94,8 +98,8 @@ class OrderedDifference:
         )
 
 
-def ordered_differences():
-    entries = tomllib.loads(ORDERED.read_text()).get("difference", [])
+def ordered_differences(path=ORDERED):
+    entries = tomllib.loads(path.read_text()).get("difference", [])
     return [OrderedDifference(**entry) for entry in entries]
 
 

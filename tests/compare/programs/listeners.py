@@ -5,9 +5,8 @@ from functools import partial
 from unittest.mock import patch
 
 import gossip
-import gossip.sim
 from gossip._virtual.driver import VirtualDriver
-from tests.compare.programs import faults
+from tests.compare.programs import aging, faults
 from tests.compare.programs.trouble import Trouble
 
 MESSAGES = 20
@@ -31,7 +30,7 @@ async def replace(world, host):
     await world.run(run_member, "successor")
 
 
-async def late_ring(change, world):
+async def late_ring(change, aged, world):
     """A worker blocks its loop to load a model while a member changes, and then makes a ring."""
     rings = []
 
@@ -46,6 +45,8 @@ async def late_ring(change, world):
 
     loading = asyncio.Event()
     members = [await world.run(run_member, f"m{number}") for number in range(3)]
+    if aged:
+        await aging.age(world, run_member)
     worker = await world.run(run_worker, "late")
     await loading.wait()
     await asyncio.sleep(2)
@@ -59,7 +60,7 @@ async def late_ring(change, world):
     return {"wrong members in the ring": len(owners ^ running)}
 
 
-async def short_publishers(seconds, world):
+async def short_publishers(seconds, aged, world):
     """Processes start in turn. Each publishes a message, and is killed soon after its `drain`."""
     heard = set()
 
@@ -76,6 +77,8 @@ async def short_publishers(seconds, world):
             await asyncio.Event().wait()
 
     await world.run(run_listener, "listener")
+    if aged:
+        await aging.age(world, run_listener)
     await asyncio.sleep(2)
     for number in range(MESSAGES):
         host = world.start(run_publisher, f"job-{number}", sent := asyncio.Event())
@@ -86,10 +89,37 @@ async def short_publishers(seconds, world):
     return {"lost messages": MESSAGES - len(heard)}
 
 
-def play(story, argument, seed):
+async def clean_commands(topics, aged, world):
+    """Processes start in turn. Each publishes a message, and leaves."""
+    heard, gaps = [], []
+
+    async def run_listener(name):
+        async with (
+            gossip.Node(name, topics=True) as node,
+            node.topic("room", on_gap=lambda: gaps.append(name)) as room,
+        ):
+            async for message in room:
+                heard.append(message.data)
+
+    async def run_command(name):
+        async with gossip.Node(name, topics=topics) as node:
+            node.topic("room").publish(name.encode())
+
+    listeners = [await world.run(run_listener, f"listener-{number}") for number in range(2)]
+    if aged:
+        await aging.age(world, run_listener)
+    await asyncio.sleep(2)
+    gaps.clear()
+    for number in range(MESSAGES):
+        await world.run(run_command, f"job-{number}")
+        await asyncio.sleep(3)
+    return {"lost messages": MESSAGES * len(listeners) - len(heard), "gaps": len(gaps)}
+
+
+def play(story, argument, seed, aged=False):
     # As a real driver does, skip the events that no listener wants. 0.5.0 skips none.
     with patch.object(VirtualDriver, "skips_events", True, create=True):
-        return gossip.sim.World(seed).play(partial(story, argument), stuck_after=600)
+        return aging.play(partial(story, argument, aged), seed)
 
 
 TROUBLES = [
@@ -97,4 +127,6 @@ TROUBLES = [
     Trouble("late listener: a member dies", partial(play, late_ring, die), short=True),
     Trouble("late listener: a member is replaced", partial(play, late_ring, replace), short=True),
     Trouble("topic: short publishers", partial(play, short_publishers, 0.01), short=True),
+    Trouble("topic: commands", partial(play, clean_commands, True), short_aged=True),
+    Trouble("topic: idle commands", partial(play, clean_commands, None), short_aged=True),
 ]

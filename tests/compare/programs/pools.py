@@ -9,6 +9,7 @@ from itertools import product
 
 from gossip._native.sim import TOLD_NAMES
 from gossip.sim.pool import MILLISECOND, SECOND, Pool, lan
+from tests.compare.programs.aging import IDLE_SECONDS
 from tests.compare.programs.trouble import Trouble
 
 REASONS = {"silent", "failed", "unstable"}
@@ -21,6 +22,7 @@ ENDED_REASON = {
 }
 RECOVERY_SECONDS = 400
 SHORT_FORM_SIZE = 12
+AGED_FORM_SIZE = 6
 
 
 def run(pool, seconds):
@@ -48,7 +50,7 @@ def pauses(pool, affected, seconds, every=0, times=1):
 
 def loss(pool, affected, seconds, inward=0, outward=0):
     """Packets among the affected members pass, as on one machine or in one zone."""
-    for one, other in product(affected, range(len(affected), len(pool))):
+    for one, other in product(affected, range(len(affected), pool.survivors)):
         pool.engine.link(one, other, loss=outward)
         pool.engine.link(other, one, loss=inward)
     run(pool, seconds)
@@ -73,7 +75,7 @@ def restarts(pool, affected, how, down):
         (pool.crash if how == "crash" else pool.kill)(number)
         run(pool, down)
         pool.start(number)
-        pool.join(number, len(pool) - 1)
+        pool.join(number, pool.survivors - 1)
         run(pool, 3)
 
 
@@ -92,20 +94,26 @@ def periods_out_of_use(log, end):
         yield *pair, at, end
 
 
-def start(size, machine, seed):
+def start(size, machine, seed, aged):
     """Returns a quiet pool. `machine` lists the members that share an IP address."""
-    pool = Pool(size, lan(), seed, traced=False)
+    pool = Pool(size + 2 * aged, lan(), seed, traced=False)
+    pool.survivors = size
     if hasattr(pool, "share_address"):  # up to 0.6.0, probes and sweeps ignore shared addresses
         pool.share_address(machine)
     pool.engine.delay("uniform", 100_000, 500_000)
     pool.boot(SECOND)
+    if aged:
+        for number, end in enumerate([pool.kill, pool.crash], size):
+            run(pool, 10)
+            end(number)
+        run(pool, IDLE_SECONDS)
     run(pool, 40 + seed % 7 / 3)  # the trouble begins at another phase of the timers
     pool.engine.log(*sorted((REASONS | ENDED_REASON.keys()) & {*TOLD_NAMES}))
     return pool
 
 
-def play_power_cut(size, count, seed, machine=()):
-    pool = start(size, machine, seed)
+def play_power_cut(size, count, seed, machine=(), aged=False):
+    pool = start(size, machine, seed, aged)
     began = pool.engine.now
     for number in range(count):
         pool.crash(number)
@@ -126,8 +134,8 @@ def play_power_cut(size, count, seed, machine=()):
     }
 
 
-def play(size, count, fault, usable, seed, machine=()):
-    pool = start(size, machine, seed)
+def play(size, count, fault, usable, seed, machine=(), aged=False):
+    pool = start(size, machine, seed, aged)
     began = pool.engine.now
     fault(pool, range(count))
     repaired = pool.engine.now
@@ -221,7 +229,8 @@ def machine_faults():
 
 def trouble(name, function, size, count, *arguments, **options):
     play = partial(function, size, count, *arguments, **options)
-    return Trouble(f"pool: {name}, {count} of {size}", play, short=size <= SHORT_FORM_SIZE)
+    short, ages = size <= SHORT_FORM_SIZE, size <= AGED_FORM_SIZE
+    return Trouble(f"pool: {name}, {count} of {size}", play, short=short, ages=ages)
 
 
 def troubles():

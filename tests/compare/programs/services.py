@@ -14,13 +14,14 @@ from urllib.parse import quote
 from aiohttp import web
 
 import gossip
-import gossip.sim
 from gossip.catalog import Services
 from gossip.servers.http import Server
-from tests.compare.programs import faults
+from tests.compare.programs import aging, faults
 from tests.compare.programs.trouble import Trouble
 
 SERVICES = {
+    "killed": [("api", "")],  # these two exist only in the past of an aged pool
+    "lost": [("api", "")],
     "web-1": [("db", "replica")],
     "api-0": [("api", "")],
     "api-1": [("api", "")],
@@ -73,7 +74,7 @@ async def look_up(catalog, hosts, affected):
     }
 
 
-async def story(size, count, fault, world):
+async def story(size, count, fault, aged, world):
     catalogs, wrong, last_wrong = {}, Counter(), 0
 
     async def watch():
@@ -88,6 +89,8 @@ async def story(size, count, fault, world):
     names = [f"web-{number}" for number in range(size - 4)] + sorted(API_MEMBERS)
     hosts = [await world.run(run_member, name, catalogs) for name in names]
     affected = hosts[-count:]
+    if aged:
+        await aging.age(world, run_member, catalogs)
     await asyncio.sleep(20 + world.seed % 7 / 3)
     async with await serve_http(catalogs["web-0"]), asyncio.TaskGroup() as tasks:
         watching = tasks.create_task(watch())
@@ -98,8 +101,8 @@ async def story(size, count, fault, world):
     return {**wrong, "time until normal, s": max(0, last_wrong - repaired)}
 
 
-def play(size, count, fault, seed):
-    return gossip.sim.World(seed).play(partial(story, size, count, fault), stuck_after=600)
+def play(size, count, fault, seed, aged=False):
+    return aging.play(partial(story, size, count, fault, aged), seed)
 
 
 FAULTS = {
@@ -120,6 +123,7 @@ TROUBLES = [
         f"services: {name}, {count} of {size}",
         partial(play, size, count, fault),
         short=(name, count) in SHORT,
+        ages=size == 8,
     )
     for name, fault in FAULTS.items()
     for size, count in [(8, 1), (24, 3)]

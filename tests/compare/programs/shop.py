@@ -14,9 +14,8 @@ from functools import partial
 from types import SimpleNamespace
 
 import gossip
-import gossip.sim
 from gossip._store.model import model_at
-from tests.compare.programs import faults
+from tests.compare.programs import aging, faults
 from tests.compare.programs.trouble import Trouble
 
 STORE = "postgresql://db/shop"  # in virtual time it is kept in memory
@@ -134,10 +133,12 @@ class Shop:
         return len(self.written.difference(*entries))
 
 
-async def story(size, count, fault, store, world):
+async def story(size, count, fault, store, aged, world):
     shop = world.shop = Shop(world, store)
     hosts = [await world.run(shop.run_worker, f"w{number}") for number in range(size)]
     await world.until(lambda: len(shop.workers) == size)
+    if aged:
+        await aging.age(world, shop.run_worker)
     await asyncio.sleep(5)
     for key in PAGES:
         await shop.write(shop.workers["w0"], key)
@@ -179,8 +180,8 @@ async def store_fault(world, hosts, how, seconds):
     model_at(STORE).heal()
 
 
-def play(size, count, fault, store, seed):
-    return gossip.sim.World(seed).play(partial(story, size, count, fault, store), stuck_after=600)
+def play(size, count, fault, store, seed, aged=False):
+    return aging.play(partial(story, size, count, fault, store, aged), seed)
 
 
 # name: (workers, affected workers, fault)
@@ -208,7 +209,12 @@ SHORT_WITHOUT_STORE = {"deploy", "short pauses", "locked table"}
 SHORT_WITH_STORE = {"deploy", "power cut of 30 s", "store down for 60 s", "store stalled for 8 s"}
 
 TROUBLES = [
-    Trouble(f"{program}: {name}", partial(play, *arguments, store), short=name in short)
+    Trouble(
+        f"{program}: {name}",
+        partial(play, *arguments, store),
+        short=name in short,
+        short_aged=name == "deploy",
+    )
     for program, store, its_faults, short in [
         ("app", "", FAULTS, SHORT_WITHOUT_STORE),
         ("stored app", STORE, FAULTS | STORE_FAULTS, SHORT_WITH_STORE),

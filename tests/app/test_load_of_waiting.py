@@ -81,13 +81,24 @@ async def test_takes_of_one_worker_stay_answered_beside_a_frozen_owner(world):
 
 
 @gossip.sim.test(seeds=1)
-async def test_a_member_pings_another_at_the_request_of_an_older_release(world, monkeypatch):
+async def test_a_member_pings_another_whenever_a_peer_asks(world, monkeypatch):
     _, (older, *_) = await start(world, 3)
     pings = count_calls(monkeypatch, Health, "answered")
     peer = older.app._features._run.context.peers["w1"]
     older.host.process.context.run(peer.send, pack(["limit.owners.probe", "w2"]))
     await asyncio.sleep(1)
     assert len(pings) == 1
+
+
+@gossip.sim.test(seeds=1)
+async def test_only_one_member_asks_the_others_for_pings_if_all_seem_late(world, monkeypatch):
+    _, workers = await start(world, 4)
+    messages = count_calls(monkeypatch, AppContext, "dispatch")
+    world.network(delay=(0.15, 0.15))
+    for worker in workers:
+        await asyncio.gather(*(on(worker, worker.limit.take(user)) for user in range(8)))
+        await asyncio.sleep(0.5)
+    assert sum(b"limit.owners.probe" in data for *_, data in messages) == len(workers) - 2
 
 
 @gossip.sim.test(seeds=1)

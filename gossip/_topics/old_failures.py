@@ -64,7 +64,8 @@ class OldFailures:
         with suppress(GossipError):
             if driver.core.can(name, "problems"):
                 ask = partial(driver.core.ask, name, report_request.UPTIME_REQUEST, wait_ns)
-                uptime = report_request.decode_uptime(await driver.submit(ask))
+                response: asyncio.Future[Any] = driver.submit(ask)
+                uptime = report_request.decode_uptime(await response)
                 if clock.monotonic() - uptime < member.since - limits.NEW_PROCESS_SECONDS:
                     self._report()
                 return

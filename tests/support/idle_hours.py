@@ -6,14 +6,14 @@ from unittest.mock import patch
 from gossip._runtime.drivers.loop_lag import LoopLagMonitor
 
 HOUR = 3600
-_SHORTEST_PERIOD, _STRETCHED_PERIOD = 0.2, 120
+_SHORTEST_PERIOD = 0.2
 _AWAKE_SECONDS = 30
 
 
-async def idle_for(seconds):
+async def idle_for(seconds, period=120):
     """Sleeps while the programs of a world have nothing to do.
 
-    Periodic timers are most of the cost of such hours, so they fire only every two minutes. The
+    Periodic timers are most of the cost of such hours, so they fire only once in `period`. The
     protocol core keeps its own times. Before this returns, all timers run as usual again.
     """
     loop = asyncio.get_running_loop()
@@ -21,7 +21,7 @@ async def idle_for(seconds):
 
     def stretched(when, *arguments, **options):
         if when >= loop.time() + _SHORTEST_PERIOD:
-            when = max(when, min(loop.time() + _STRETCHED_PERIOD, wakes_at))
+            when = max(when, min(loop.time() + period, wakes_at))
         return call_at(when, *arguments, **options)
 
     with (

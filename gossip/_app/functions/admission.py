@@ -239,7 +239,7 @@ class Admission:
     def _overload_text(self, served: Served) -> str:
         advice = "make it faster, raise its concurrency, or add workers"
         if not served.cycle:
-            advice = served.symptoms.cause_of_overload() or advice
+            advice = served.symptoms.cause_of_overload(served.lacks_cpu) or advice
         return (
             f"function {served.spec.name} is overloaded: {served.running} calls run "
             f"(concurrency={served.spec.concurrency}), {served.waiting} wait in this worker, and "

@@ -83,7 +83,7 @@ class Symptoms:
             advice = "the worker's log has the traceback"
             yield "function-error", f"{text}{self._age(failure)}; {advice}"
 
-    def cause_of_overload(self) -> str:
+    def cause_of_overload(self, lacks_cpu: bool) -> str:
         """Returns the likely cause of an overload, with advice, to replace the general advice in
         the overload report. Returns "" if no specific cause is found."""
         if hang := self._stuck() or self._timeouts():
@@ -97,7 +97,7 @@ class Symptoms:
                 "faster, raise its concurrency, or split that key"
             )
         served = self._served
-        if served.lacks_cpu or (served.waiting and served.running < self._spec.concurrency // 2):
+        if lacks_cpu or (served.waiting and served.running < self._spec.concurrency // 2):
             return (
                 "few calls run, so a higher concurrency does not help: give this worker more CPU "
                 "time, make the function faster, or add workers"

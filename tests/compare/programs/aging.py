@@ -17,7 +17,7 @@ async def age(world, program, *arguments):
     await asyncio.sleep(10)
     world.crash(lost)
     await asyncio.sleep(60)
-    await idle_for(IDLE_SECONDS)
+    await idle_for(IDLE_SECONDS, period=HOUR / 2)
 
 
 def play(story, seed):

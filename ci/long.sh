@@ -63,7 +63,7 @@ stage_long_frameworks() {
         tests/contrib/test_worker_service.py -n 2
 }
 
-# The manual's commands that need `pip` or `consul`.
+# The manual's commands that need `pip` or `consul`, and its two datacenters behind a firewall.
 stage_long_manual() {
     build_peers
     sh tests/interop/peers/clients.sh
@@ -71,6 +71,8 @@ stage_long_manual() {
     sh tests/interop/peers/wheelhouse.sh
     GOSSIP_REQUIRE_PEERS=1 run_logged manual-slow \
         pytest tests/interop/manual/slow.py
+    GOSSIP_REQUIRE_PEERS=1 run_logged manual-firewall \
+        pytest tests/interop/manual/firewall.py -o faulthandler_timeout=3600
 }
 
 # What agents stored, after every fault.

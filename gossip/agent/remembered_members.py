@@ -20,7 +20,6 @@ import gossip
 from gossip._io.files import on_disk, replace_file
 from gossip._io.limits import DISK_END_SECONDS
 from gossip._io.randomness import rng
-from gossip._io.seed_functions import as_list
 from gossip._io.tasks import cancel_and_wait, in_background, spawn
 from gossip._io.timeouts import wait_at_most
 from gossip._runtime.diagnostics.remote_probe import tcp_ping_error
@@ -130,7 +129,7 @@ class RememberedMembers:
 
     def _seeds_digest(self) -> str:
         """A digest, because the arguments of a seed command may hold credentials."""
-        seeds = as_list(self._node.config.seeds)
+        seeds = self._node._retry_join.seeds
         texts = {str(each.args if isinstance(each, SeedCommand) else each) for each in seeds}
         return sha256(json.dumps(sorted(texts)).encode()).hexdigest()
 

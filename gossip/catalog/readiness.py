@@ -115,7 +115,7 @@ class Readiness:
     @property
     def explanation(self) -> str:
         """Explains NOT_SYNCED, for errors, the log and `gossip doctor`."""
-        seeds = static_seeds(self._node.config.seeds)
+        seeds = static_seeds(self._node._retry_join.seeds)
         shown = ", ".join(seeds[:SEEDS_SHOWN]) + (", ..." if seeds[SEEDS_SHOWN:] else "")
         return (
             f"not synced yet: this machine has never received the pool's data from its seeds "
@@ -126,7 +126,7 @@ class Readiness:
     async def follow(self) -> None:
         """Starts to track NOT_SYNCED, and waits briefly for the first result. A program that only
         looks up services does not call this, and sends nothing for it."""
-        node, seeds = self._node, as_list(self._node.config.seeds)
+        node, seeds = self._node, self._node._retry_join.seeds
         if not seeds or any(map(callable, seeds)) or self._is_first or node._driver is None:
             return
         if not (self._is_following or node.state._running.has_synced()):
@@ -207,7 +207,7 @@ async def _are_seeds_remote(node: gossip.Node) -> bool | None:
     # Not `is_local`: with `ip_nonlocal_bind`, which load balancers set, it accepts any address.
     own = {str(ip) for _, ip in local_addresses()}
     are_resolved = True
-    for seed in static_seeds(node.config.seeds):
+    for seed in static_seeds(node._retry_join.seeds):
         try:
             hosts = [each.host for each in await resolve(parse_seed(seed, port))]
         except SeedError:

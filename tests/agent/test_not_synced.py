@@ -188,6 +188,13 @@ async def test_new_workers_of_one_machine_refuse_until_they_have_the_rules():
             )
 
 
+async def test_the_owner_of_a_shared_port_does_not_count_as_a_seed():
+    settings = NEW | {"bind": f"{HERE}:7946-7950"}
+    async with node("one", **settings), services("two", **settings) as two, Mesh(two, "db") as db:
+        assert two.node.address.port != 7946
+        assert f"its seeds ({SEED})" in refusal(db._endpoint)
+
+
 async def test_a_worker_takes_the_sync_of_its_predecessor_while_the_seed_is_away():
     async with AsyncExitStack() as stack:
         async with seed() as far:

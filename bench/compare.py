@@ -23,7 +23,7 @@ from bench.support.figures import DECLARED, Figure, rounded
 ROOT = Path(__file__).resolve().parents[1]
 WORSE = 1.25
 SERIES, PAIRS = 2, 3  # a series has three runs of each side
-PYTEST = "-m", "pytest", "-qq", "--benchmark-quiet", "-m", "not core"
+PYTEST = "-m", "pytest", "-qq", "--tb=short", "--benchmark-quiet", "-m", "not core"
 MEASURED = 0, 1, 5  # exit codes: all gates hold; a gate is missed; all tests are the core's
 
 
@@ -44,7 +44,9 @@ def measure(folder: Path, tests: Collection[str]) -> Run:
     """Runs benchmarks in a checkout. Shows their output only if one could not measure."""
     with TemporaryDirectory() as temporary:
         file = Path(temporary, "figures.json")
-        command = [sys.executable, *PYTEST, f"--figures={file}", *sorted(tests)]
+        # Ours is the installed package: a build in place may be old, or not optimised.
+        python = [sys.executable, "-P"] if folder == ROOT else [sys.executable]
+        command = [*python, *PYTEST, f"--figures={file}", *sorted(tests)]
         done = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, text=True)
         figures = json.loads(file.read_text())["figures"] if file.exists() else {}
     is_complete = done.returncode in MEASURED and (bool(figures) or done.returncode != 1)

@@ -27,8 +27,8 @@ def count_instructions() -> dict[str, float]:
 
 
 def count_native_instructions() -> dict[str, float]:
-    """Only those of our extensions: the others depend on the builds of Python and OpenSSL."""
-    found = instructions.count("bench.peers.counted_native", within="/gossip/_native/")
+    """Only those of our extensions: the others depend on the build of Python."""
+    found = instructions.count("bench.peers.counted_values", within="/gossip/_native/")
     return {f"{name}_instructions": count for name, count in found.items()}
 
 

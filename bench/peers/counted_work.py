@@ -1,4 +1,4 @@
-"""The work above the core that is counted, both in bytecodes and in native instructions.
+"""The work above the core whose bytecodes counted_calls.py counts.
 
 Each function starts both sides in this process, and yields a function that does the work once.
 """
@@ -9,16 +9,12 @@ import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from datetime import UTC, datetime
-from enum import Enum
 from functools import partial
 from tempfile import TemporaryDirectory
-from typing import Any, Literal
-from uuid import UUID
+from typing import Any
 
 import gossip
-from gossip._app.values.codec import Codec
+from bench.peers.counted_values import round_trip
 
 HOUR = 3600
 PATIENCE = 60  # seconds, for a busy machine
@@ -32,22 +28,6 @@ SETTINGS: dict[str, Any] = {
 }
 
 Call = Callable[[], Awaitable[object]]
-
-
-class Status(Enum):
-    PAID = "paid"
-
-
-@dataclass
-class Order:
-    id: UUID
-    placed: datetime
-    status: Status
-    currency: Literal["EUR", "USD"]
-    items: int
-    price: float
-    tags: list[str]
-    note: str | None = None
 
 
 @asynccontextmanager
@@ -97,7 +77,7 @@ async def topic_message() -> AsyncIterator[Call]:
         gossip.Node("publisher", seeds=[str(first.address)], topics=True, **SETTINGS) as second,
     ):
         topic, messages = second.topic("news"), aiter(listener)
-        async with asyncio.timeout(PATIENCE):  # under valgrind, the first connection can be late
+        async with asyncio.timeout(PATIENCE):  # on a busy machine, the first connection can be late
             first_message = asyncio.ensure_future(anext(messages))
             while not first_message.done():
                 topic.publish(b"hello")
@@ -115,13 +95,8 @@ async def topic_message() -> AsyncIterator[Call]:
 
 @asynccontextmanager
 async def typed_values() -> AsyncIterator[Call]:
-    """Without a call, whose own work would hide a change."""
-    codec, placed = Codec(list[Order], "orders"), datetime(2026, 1, 1, tzinfo=UTC)
-    orders = [Order(UUID(int=n), placed, Status.PAID, "EUR", n, 9.5, ["new"]) for n in range(10)]
-    assert codec.decode(codec.encode(orders)) == orders
-
     async def convert() -> None:
-        codec.decode(codec.encode(orders))
+        round_trip()
 
     yield convert
 

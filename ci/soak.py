@@ -47,6 +47,7 @@ TESTS = [
     stories("store_promises", 2),
     stories("store_scans", 1, "overlapping"),
     Row("swarm", 3, "python -P -m gossip.sim swarm --first {first} --seeds {seeds} --jobs 2", 20),
+    Row("raft_random", 6, f"{PYTEST} tests/interop/test_raft_random.py", 1),
 ]
 
 

@@ -19,7 +19,7 @@ ROUNDS_MAX = 200  # of probes, until a table has forgotten the dead
 
 
 def healed_within(pool: Pool) -> float:
-    """The bound of docs/guide.md, and one call that was under way when the network came back."""
+    """The bound of failure-detection.md, and one call under way when the network came back."""
     timings, size = pool.timings, pool.shape.size
     calls = 1.5 * HEAL_INTERVAL + 8 * timings.probe_interval + timings.tcp_timeout
     return timings.suspicion_max(size) + calls + pool.spread_within + SCHEDULING

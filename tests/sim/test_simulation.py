@@ -253,7 +253,7 @@ def test_the_examples_of_the_page_hold(program: str, gossip_cluster: Factory) ->
     test(gossip_cluster)
 
 
-@pytest.mark.parametrize("file", blocks("toml", "docs/testing.md"), ids=str)
+@pytest.mark.parametrize("file", blocks("toml", "docs/internals/simulator.md"), ids=str)
 def test_the_scenario_of_the_page_can_be_played(file: Block) -> None:
     assert "agreed" in scenario.run(scenario.load(file.text), 1)
 

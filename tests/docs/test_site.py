@@ -66,6 +66,7 @@ def test_every_public_name_is_in_the_reference(module: ModuleType) -> None:
         ("[a](docs/guide.md#b)", "index.md", "[a](guide.md#b)"),
         ("![a](docs/pictures/demo.svg)", "index.md", "![a](pictures/demo.svg)"),
         ("[a](docs/keys.md)", "api/keys.md", "[a](../keys.md)"),
+        ("```\nkinds[a](b)\n```", "index.md", "```\nkinds[a](b)\n```"),
         ("[a](ARCHITECTURE.md)", "index.md", "[a](architecture.md)"),
         ("[a](examples/celery_pool.py)", "api/keys.md", "[a](../examples/celery_pool.py.md)"),
         ("[`a`](setup.py)", "index.md", "`a`"),

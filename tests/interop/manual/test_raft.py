@@ -16,7 +16,9 @@ ADDRESSES = [f"10.0.0.{number}" for number in range(1, 7)]
 
 async def start(machine, options="", seeds=ADDRESSES):
     own = f"10.0.0.{machine.home.name[-1]}"
-    options += "".join(f" --join {seed}" for seed in seeds)
+    machine.environment["GOSSIP_RPC_AUTH"] = secret = "for gossip doctor and gossip kv"
+    machine.write("rpc.key", secret)
+    options += " --rpc-auth-file rpc.key" + "".join(f" --join {seed}" for seed in seeds)
     agent = f"exec gossip agent --bind {own} --key-file gossip.key --raft raft --raft-port 8300"
     return await machine.start(f"{agent} {options}", "started ")
 
@@ -45,7 +47,8 @@ async def test_all_voters_are_replaced_and_three_become_five():
             await new.until(f"{API}/kv/color")
             await agents.pop(0).stop()
             assert await voters(new) == wanted
-            assert "missing" not in await new.run(f"{DOCTOR} || true")
+            report = await new.until(f"{DOCTOR} || true", r"\nok .* keys ")
+            assert "missing" not in report
             await old.run("rm -r raft")
 
         await asyncio.gather(*(start(each, "--raft-expect 5") for each in six[:2]))

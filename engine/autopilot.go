@@ -28,7 +28,8 @@ type serverHealth struct {
 	status      serverStatus // from the last answer
 	err         error        // of the last poll
 	polling     bool
-	polled      time.Time // when the last poll began
+	polled      time.Time     // when the last poll began
+	roundTrip   time.Duration // of the last answer
 	lastContact time.Time
 
 	// Lag is a time, because entries differ in size. The leader notes its commit index, and waits
@@ -144,7 +145,7 @@ func (a *autopilot) pollAll(members []member) {
 var errNoMember = errors.New("it has stopped, or is another server, or is in another group")
 
 func (a *autopilot) poll(m member, h *serverHealth) {
-	committed, group := a.r.CommitIndex(), a.s.identity().Group
+	began, committed, group := time.Now(), a.r.CommitIndex(), a.s.identity().Group
 	is, err := a.s.statusByID(string(m.id), nil)
 	// An older engine accepts a connection that is meant for the former server at its address.
 	isOther := (is.ID != "" && is.ID != string(m.id)) || (peer{Group: is.group()}).inOtherGroupThan(group)
@@ -155,7 +156,7 @@ func (a *autopilot) poll(m member, h *serverHealth) {
 	defer a.mu.Unlock()
 	now := time.Now()
 	if h.polling, h.err = false, err; err == nil {
-		h.status, h.lastContact = is, now
+		h.status, h.lastContact, h.roundTrip = is, now, now.Sub(began)
 	}
 	if err != nil || m.suffrage == outside {
 		h.target, h.currentSince = 0, time.Time{}
@@ -183,7 +184,7 @@ func (a *autopilot) assess(members []member) membership {
 		m, h := &members[i], a.health[members[i].id]
 		p, _ := a.s.network.peer(string(m.id))
 		m.role, m.stopping, m.hasData = h.status.Role, h.status.Stopping, h.status.Group != ""
-		m.answers = h.err == nil && !h.polling
+		m.answers = h.err == nil && (!h.polling || time.Since(h.polled) < 2*h.roundTrip) // it may be far away
 		isSilent := h.err != nil && time.Since(h.lastContact) > a.s.replaceAfter
 		m.awaited = p.Alive && !m.answers && !isSilent && (h.err == nil || isTimeout(h.err))
 		// A voter is dead only if gossip misses it too.

@@ -164,19 +164,33 @@ func (f *bootstrapper) foundGroup(servers []peer, expect int, client bootstrapCl
 	}
 	ident, epoch := f.ident, f.epoch
 	f.mu.Unlock()
-	ids := []string{ident.ID}
-	for _, p := range servers[1:] {
+	ask := func(p peer) (refusal string, err error) {
 		answer, err := client.requestPledge(p, pledgeRequest{Founder: ident.ID, Name: f.name})
 		switch {
-		case err != nil && len(ids) >= expect: // a spare that is down must not block the start
-		case err != nil:
-			return fmt.Sprintf("%s does not answer at %s: %s", p.Name, p.Address, err), nil
-		case !answer.Given && answer.Group != "":
+		case err != nil || answer.Given:
+			return "", err
+		case answer.Group != "":
 			return fmt.Sprintf("%s is in a group already", p.Name), nil
-		case !answer.Given:
-			return fmt.Sprintf("%s is pledged to another founder, %s", p.Name, answer.To), nil
+		}
+		return fmt.Sprintf("%s is pledged to another founder, %s", p.Name, answer.To), nil
+	}
+	ids := []string{ident.ID}
+	for _, p := range servers[1:expect] {
+		if refusal, err := ask(p); err != nil {
+			return fmt.Sprintf("%s does not answer at %s: %s", p.Name, p.Address, err), nil
+		} else if refusal != "" {
+			return refusal, nil
 		}
 		ids = append(ids, p.ID)
+	}
+	var spares sync.WaitGroup
+	refusals := make([]string, len(servers)-expect)
+	for i, p := range servers[expect:] {
+		spares.Go(func() { refusals[i], _ = ask(p) }) // a spare that is down must not block the start
+	}
+	spares.Wait()
+	if refusal := cmp.Or(refusals...); refusal != "" {
+		return refusal, nil
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -184,7 +198,7 @@ func (f *bootstrapper) foundGroup(servers []peer, expect int, client bootstrapCl
 		return "another founder has requested this server's pledge", nil
 	}
 	next := f.ident
-	next.Group, next.Members, next.Word = f.ident.ID, ids[:expect], ""
+	next.Group, next.Members, next.Word = f.ident.ID, ids, ""
 	return "", f.setIdentity(next)
 }
 

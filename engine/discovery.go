@@ -55,7 +55,8 @@ func (s *server) findLeader(isOutage bool) groupView {
 	}
 	mayMove := ident.Group == "" && (isOutage || ident.group() == "")
 	// A client cannot keep new servers from founding a group, so it uses theirs once its own is gone.
-	takesAny := ident.group() == "" || (s.role == roleClient && len(voters)+len(others) == 0)
+	isGone := len(voters)+len(others) == 0 && time.Since(s.started) > outageMin
+	takesAny := ident.group() == "" || (s.role == roleClient && isGone)
 	probes := sample(others, randomProbesMax)
 	if mayMove {
 		probes = append(probes, sample(slices.DeleteFunc(s.network.known(), func(p peer) bool {

@@ -28,7 +28,7 @@ func (h *history) add(c command) result {
 	return h.fsm.Apply(&raft.Log{Index: h.index, Term: h.term, Data: data}).(result)
 }
 
-func begin(t *testing.T) *history { return &history{t: t, fsm: newFSM()} }
+func begin(t *testing.T) *history { return &history{t: t, fsm: newFSM(), term: 1} }
 
 func number(n uint64) *uint64 { return &n }
 

@@ -82,7 +82,7 @@ func TestAClockThatWasSetBackDoesNotMakeARecoveryYoungerThanItsGroup(t *testing.
 
 func TestARecoveredBackupDoesNotTakeTheAddressOfItsOriginal(t *testing.T) {
 	own := &bootstrapper{id: "own", ident: identity{Group: "live"}}
-	n := &network{bootstrapper: own, peers: map[string]peer{}}
+	n := &network{bootstrapper: own, peers: map[string]peer{}, listed: map[string]time.Time{}}
 	drill := peer{ID: "x", Name: "drill", Group: "recovered", Alive: true}
 	original := peer{ID: "x", Name: "b", Group: "live", Alive: true}
 	n.updatePeers([]peer{drill})

@@ -299,7 +299,7 @@ func (s *server) handlePeerRequest(ctx context.Context, op string, body json.Raw
 	if err := s.mayServe(); err != nil {
 		return nil, rpcErrorf("elsewhere", "%s", err)
 	}
-	if s.leading() == nil && !s.network.isAlive(s.raftLeader()) {
+	if s.leading() == nil && s.lacksMajority() {
 		if answer, known, err := s.readIfStale(ctx, op, body); known {
 			return answer, err
 		}
@@ -312,10 +312,12 @@ func (s *server) handlePeerRequest(ctx context.Context, op string, body json.Raw
 func (s *server) request(
 	ctx context.Context, op string, body json.RawMessage, wait, seek time.Duration,
 ) (json.RawMessage, error) {
-	leader, attempts, last, sought := "", 0, error(nil), time.Now()
+	first := time.Now()
+	leader, attempts, last, sought := "", 0, error(nil), first
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
-		// A non-voter gets its entries late, so it uses its replica only if the leader fails.
-		if r := s.running(); r != nil && (last != nil || s.raftLeader() == "" || isVoter(r, s.id)) {
+		// A non-voter gets its entries late, so it uses its replica only if no election can help.
+		isOutage := last != nil && (s.lacksMajority() || time.Since(first) > attemptTimeout)
+		if r := s.running(); r != nil && (isOutage || isVoter(r, s.id)) {
 			if answer, known, err := s.readIfStale(ctx, op, body); known {
 				return answer, err
 			}

@@ -74,6 +74,17 @@ func (s *server) raftLeader() string {
 	return string(id)
 }
 
+// lacksMajority reports whether gossip misses too many voters for an election.
+func (s *server) lacksMajority() bool {
+	voters, alive := s.identity().Voters, 0
+	for id := range voters {
+		if s.network.isAlive(id) {
+			alive++
+		}
+	}
+	return alive <= len(voters)/2
+}
+
 func (s *server) state() state {
 	s.mu.Lock()
 	r, leading, missing, remote := s.raft, s.leaderState, s.missing, s.remote

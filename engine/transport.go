@@ -8,9 +8,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft treats non-voters like voters in two ways that this file corrects. It counts their answers
-// when it verifies the leadership, so a deposed leader could serve old values. And it sends them
-// each entry at once, which costs the leader as much as a voter does.
+// Adapts the Raft library to a group with non-voters, whose votes move:
+//
+//   - It counts the answers of non-voters when it verifies the leadership, so a deposed leader could
+//     serve old values.
+//   - It sends non-voters each entry at once, which costs the leader as much as a voter does.
+//   - It refuses its vote to a candidate whose promotion it has missed.
 
 // throttlePause follows each message to a non-voter. It must be well below Raft's heartbeat timeout.
 const throttlePause = 400 * time.Millisecond
@@ -36,6 +39,33 @@ func newTransport(inner *raft.NetworkTransport, batchMax int) *transport {
 	return &transport{
 		NetworkTransport: inner, batchMax: batchMax, acks: map[raft.ServerID]ack{},
 		acked: make(chan struct{}),
+	}
+}
+
+// Consumer makes Raft judge a candidate by term and log alone, as the Raft paper does. Otherwise a
+// voter that was down during a promotion could neither elect the new voter nor be elected. Raft
+// uses the ID of a vote request only for that check, and records the vote by the address.
+func (t *transport) Consumer() <-chan raft.RPC {
+	incoming := make(chan raft.RPC)
+	go func() {
+		for rpc := range t.NetworkTransport.Consumer() {
+			switch request := rpc.Command.(type) {
+			case *raft.RequestVoteRequest:
+				t.presentAsVoter(&request.RPCHeader)
+			case *raft.RequestPreVoteRequest:
+				t.presentAsVoter(&request.RPCHeader)
+			}
+			incoming <- rpc
+		}
+	}()
+	return incoming
+}
+
+func (t *transport) presentAsVoter(candidate *raft.RPCHeader) {
+	if r := t.raft.Load(); r != nil {
+		if voters := votersOf(r); len(voters) > 0 {
+			candidate.ID = []byte(voters[0])
+		}
 	}
 }
 

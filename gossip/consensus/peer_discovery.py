@@ -1,7 +1,7 @@
 """Discovers the Raft servers of a group, and their addresses, through gossip.
 
-Each server advertises `port id group` in a tag of its node that is hidden from users. A second
-tag marks a spare, so that a node without an engine can count the voters.
+Each server advertises `port id group` in a tag of its node that is hidden from users. In the
+agents' group, a second tag marks a spare, so that an agent without an engine can count the voters.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from gossip._serf.tags import internal_tags
 from gossip.events import InternalUpdate
 
 CHANGES = MemberJoined, MemberUpdated, InternalUpdate, MemberFailed, MemberLeft, MemberReaped
+AGENTS_TAG = "raft-keys"
 NO_GROUP = "-"
 SPARE_MARK = f"0 {'0' * 16} {NO_GROUP}"  # in the form that every release hides from users
 
@@ -126,6 +127,6 @@ async def set_tag(node: Node, tag: str, value: str | None, *, is_spare: bool = F
             await node.update_tags(changed)
 
     try:
-        await update(SPARE_MARK if value and is_spare else None)
+        await update(SPARE_MARK if value and is_spare and tag == AGENTS_TAG else None)
     except ArgumentError:  # the tags are too long, and only `gossip doctor` reads the mark
         await update(None)

@@ -124,6 +124,19 @@ async def test_a_client_founds_nothing_and_a_voter_that_becomes_one_passes_its_v
         assert await voter.call("get", key="a")
 
 
+@pytest.mark.cell(8, seconds=30)
+async def test_a_voter_that_has_missed_a_promotion_elects_the_new_voter():
+    async with pool(0) as ctl:
+        lost, stopping, behind = await started(ctl, 1, 2, 3, replace_after=600.0)
+        [promoted] = await started(ctl, 4, replace_after=600.0)
+        await behind.crash()
+        await lost.call("set", key="missed")
+        await stopping.stop()
+        await voters_become(promoted, 1, 3, 4)
+        await lost.crash()
+        assert await (await ctl.start(3, seeds=[promoted.host])).call("get", key="missed")
+
+
 @pytest.mark.cell(12, seconds=30)
 async def test_a_leader_that_reaches_only_non_voters_answers_no_read():
     async with fleet(random.Random(1)) as group:

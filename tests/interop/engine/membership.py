@@ -112,8 +112,8 @@ async def back_without_folder() -> dict[str, float]:
         began = time.monotonic()
         back = await ctl.start(3, directory=ctl.folder / "empty", replace_after=2.0)
         assert await back.call("server") != old
-        await back.status(lambda s: len(s["voters"]) == 4)  # both, under one name
-        await back.status(lambda s: s["voters"] == ["ctl-1", "ctl-2", "ctl-3"])
+        # Until the new one votes, it says that it is a spare.
+        await back.status(lambda s: s["voters"] == ["ctl-1", "ctl-2", "ctl-3"] and not s["missing"])
         replaced = time.monotonic() - began
         await ctl.members["ctl-2"].crash()
         assert await first.call("set", key="more", value="it")

@@ -113,7 +113,7 @@ class Pool:
         name, host = f"ctl-{number}", self.network.host(settings.pop("host", number))
         settings.setdefault("directory", self.place(number))
         seeds = [self.network.host(n) for n in range(1, 4) if self.network.host(n) != host]
-        member = Member(name, host, seeds=seeds, **settings)
+        member = Member(name, host, **{"seeds": seeds, **settings})
         if name in self.members:
             await self.members[name].close()
         self.all.append(member)

@@ -14,12 +14,12 @@ LIST_SERVERS, DOCTOR = lines_of(block("docs/consensus.md", "operator/raft/config
 ADDRESSES = [f"10.0.0.{number}" for number in range(1, 7)]
 
 
-async def start(machine, options="", seeds=ADDRESSES):
+async def start(machine, options="", seeds=ADDRESSES, raft="--raft raft --raft-port 8300"):
     own = f"10.0.0.{machine.home.name[-1]}"
     machine.environment["GOSSIP_RPC_AUTH"] = secret = "for gossip doctor and gossip kv"
     machine.write("rpc.key", secret)
     options += " --rpc-auth-file rpc.key" + "".join(f" --join {seed}" for seed in seeds)
-    agent = f"exec gossip agent --bind {own} --key-file gossip.key --raft raft --raft-port 8300"
+    agent = f"exec gossip agent --bind {own} --key-file gossip.key {raft}"
     return await machine.start(f"{agent} {options}", "started ")
 
 
@@ -70,8 +70,13 @@ async def test_an_agent_with_server_false_votes_only_until_a_server_is_there():
         await start(client, "--raft-expect 1 --config-file agent.toml")
         await start(fallback, "--raft-expect 1 --config-file consul.json")
         assert await voters(client) == "2"
-        await start(server, "--raft-expect 1")
+        agent = await start(server, "--raft-expect 1")
         await voters_become(client, "3")
+
+        await client.stop("gossip agent")
+        await start(client, raft="")  # without an engine, it counts the voters by their tags
+        await agent.stop("KILL")
+        await client.until(DOCTOR, "0 of 1 voters are left; missing: web-3", code=1)
 
 
 @pytest.mark.cell(4, seconds=30)

@@ -56,6 +56,10 @@ func TestReplayFromASnapshotIsDeterministic(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 3))
 		one, other := begin(t), begin(t)
 		for number := range uint64(80) {
+			if random.IntN(20) == 0 { // before that, an older engine leads
+				one.elect()
+				other.elect()
+			}
 			c := anyCommand(random, number+1)
 			answers := []string{}
 			for _, h := range []*history{one, other} {

@@ -3,11 +3,11 @@
 # real libraries, and encrypted pools of two processors and of two C libraries.
 #
 # x86-64 with each CPython of PYTHONS, else with those on the path; aarch64 with Debian's Python under
-# qemu-user; musl with MUSL_PYTHON, a CPython 3.11 for x86-64 that was built for it, if there is one.
+# qemu-user; musl on x86-64 with the CPython 3.11 of MUSL_PYTHON, else with ci/musl_python.sh.
 # Of the free-threaded wheels, those for x86-64 with glibc are run.
 # On an aarch64 machine, only its own wheels for glibc are run.
-# On x86-64 it needs apt-get, and Debian's packages qemu-user-static and musl. Installs nothing on
-# the machine.
+# On x86-64 it needs apt-get, and Debian's packages qemu-user-static, musl-tools and tcl. Installs
+# nothing on the machine.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -51,7 +51,8 @@ done
 [ -n "$first" ] || { echo "no CPython 3.11 or later is on the path" >&2; exit 1; }
 [ "$machine" = x86_64 ] || exit 0
 
-# Without a Python for musl, its loader can still show that only Python's own symbols are missing.
+# The free-threaded wheel for musl is not run. musl's loader shows that each extension lacks only
+# Python's own symbols.
 for wheel in dist/gossip_core-*-musllinux*_x86_64.whl; do
     "$tools/python" -m zipfile --extract "$wheel" "$here/site-linked"
 done
@@ -61,20 +62,15 @@ for extension in "$here"/site-linked/gossip/{,_native/}*.so; do
 done
 
 ci/aarch64.sh "${packages[@]}"
-others=(aarch64)
-if [ -n "${MUSL_PYTHON:-}" ]; then
-    "$tools/pip" install --quiet --target "$here/site-musl" --only-binary=:all: --implementation cp \
-        --python-version 3.11 --platform=musllinux_1_{2,1}_x86_64 dist/*-abi3-musllinux*_x86_64.whl \
-        "${packages[@]}"
-    printf '#!/bin/sh\nPYTHONPATH=%s exec %s "$@"\n' "$here/site-musl" "$MUSL_PYTHON" \
-        > "$here/python-musl"
-    others+=(musl)
-else
-    echo "the wheels for musl are not run: MUSL_PYTHON names no Python"
-fi
+musl=${MUSL_PYTHON:-$(ci/musl_python.sh)}
+# cryptography's wheels for musl 1.2 have packed relocations (RELR), and crash with Debian's 1.2.3.
+"$tools/pip" install --quiet --target "$here/site-musl" --only-binary=:all: --implementation cp \
+    --python-version 3.11 --platform=musllinux_1_{1,2}_x86_64 dist/*-abi3-musllinux*_x86_64.whl \
+    "${packages[@]}" 'cryptography<43'
+printf '#!/bin/sh\nPYTHONPATH=%s exec %s "$@"\n' "$here/site-musl" "$musl" > "$here/python-musl"
 
 chmod +x "$here"/python-*
-for other in "${others[@]}"; do
+for other in aarch64 musl; do
     try "$other" "$here/python-$other"
     beside "$here/python-$other"
 done

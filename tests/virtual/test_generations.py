@@ -39,6 +39,8 @@ CAPPED = {
     "Members._failed",
     "Members._gone",  # FORMER_MEMBERS_MAX
     "MemberTracker._recent",  # RECENT_MAX
+    "VersionedCache._entries",  # ENTRIES_MAX, and each change empties it
+    "LongWaits.watch",  # the causes of the last wait only
     "Served",  # samples of calls
     # `ServiceStates` prunes these when their number has doubled:
     "ServiceStates._states",

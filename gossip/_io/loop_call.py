@@ -108,8 +108,11 @@ class LoopCall(Generic[T]):
             self.cancel()
 
     def _wait_with_other_threads(self) -> None:
-        """The first of the blocked threads checks the loop, and wakes the next when it leaves."""
-        calls = _blocked.setdefault(self._loop, [])
+        """The first of the blocked threads checks the loop, and wakes the next when it leaves.
+        The main thread checks only for itself, because a signal handler can hold it up."""
+        main = threading.main_thread()
+        is_main = threading.get_ident() == main.ident
+        calls = _blocked.setdefault(main if is_main else self._loop, [])
         try:
             calls.append(self)
             while True:
@@ -119,7 +122,7 @@ class LoopCall(Generic[T]):
                     self.fail(closed())
                 if self.done:
                     return
-                self.wait(_RECHECK_SECONDS if calls[0] is self else None)
+                self.wait(_RECHECK_SECONDS if is_main or calls[0] is self else None)
         finally:
             with suppress(ValueError):  # Ctrl-C came before `append`
                 calls.remove(self)

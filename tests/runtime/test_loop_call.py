@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import signal
 import subprocess
 import sys
 import threading
@@ -106,6 +107,29 @@ def test_blocked_threads_end_with_the_loop_after_the_first_has_got_its_result(ta
         assert outcome.result(SECONDS_MAX) == 7
     target.close()
     assert {type(outcome.exception(SECONDS_MAX)) for _, outcome in others} == {ClosedError}
+
+
+def test_a_blocked_thread_ends_while_a_signal_handler_holds_up_the_main_thread(target):
+    main, threads = threading.get_ident(), []
+
+    def interrupt():
+        target.wait_for_checks(bool)
+        threads.extend(blocked_threads(target, 1))
+        signal.pthread_kill(main, signal.SIGUSR1)
+
+    def wait_for_thread(*_):
+        [(_, outcome)] = threads
+        outcome.add_done_callback(lambda _: target.is_closed())
+        target.close()
+        target.wait_for_checks(lambda _: outcome.done())  # frees a lock of the interrupted code
+
+    before, call = signal.signal(signal.SIGUSR1, wait_for_thread), LoopCall(target)
+    try:
+        threading.Thread(target=interrupt).start()
+        with pytest.raises(ClosedError):
+            call.block(call.call, int)
+    finally:
+        signal.signal(signal.SIGUSR1, before)
 
 
 FORK = """

@@ -58,6 +58,14 @@ class RememberedMembers:
         names = remote or self._missing.keys()
         return bool(names) and not any(map(self._is_alive, names))
 
+    def is_cut_off(self) -> bool:
+        """Whether there were members on other machines, and the node has reached no such machine.
+        The missing members alone prove nothing: they may have been replaced."""
+        machines = self._node._retry_join.machines
+        if machines is None or machines.reached:
+            return False
+        return not all(machines.is_here(each.host) for each in self._missing.values())
+
     def _is_alive(self, name: str) -> bool:
         member = self._node.member(name)
         return member is not None and member.status is gossip.Status.ALIVE
@@ -84,7 +92,7 @@ class RememberedMembers:
         config, pause, loop = self._node.config, FIRST_PAUSE_SECONDS, asyncio.get_running_loop()
         deadline = loop.time() + config.reconnect_timeout
         with suppress(gossip.StateError):  # the node is closing
-            while self.are_missing() and not await self._join_one() and loop.time() < deadline:
+            while self.are_missing() and not await self._join_all() and loop.time() < deadline:
                 self.first_attempt.set()
                 if not config.heal_interval:
                     return
@@ -94,23 +102,27 @@ class RememberedMembers:
             self.first_attempt.set()
             await self._save({})
 
-    async def _join_one(self) -> bool:
-        """Joins the first member that answers to its name. Returns whether the pool is found."""
-        node = self._node
+    async def _join_all(self) -> bool:
+        """Joins the members that answer to their names, and returns whether the search is over.
+        One is not enough: if the whole pool was switched off, each may be in a separate part."""
+        node, machines = self._node, self._node._retry_join.machines
+        assert machines is not None
+        owners = {each.address: each.name for each in node.alive()}
+        self._missing = {x: at for x, at in self._missing.items() if owners.get(at, x) == x}
         pings = [spawn(self._ping(name)) for name in self._missing if not self._is_alive(name)]
         try:
             for ping in asyncio.as_completed(pings):
-                if (name := await ping) and self.are_missing():
+                if (name := await ping) and not (machines.seed_answered or self._is_alive(name)):
                     prefix = f"{name}/" if node.config.require_node_names else ""
                     with suppress(gossip.JoinError):
                         await node.join(f"{prefix}{self._missing[name]}")
                         text = "%s: joined again through %s, a member from before its stop"
                         _log.info(text, node.name, printable(name))
                 if not self.are_missing():
-                    return True
+                    self.first_attempt.set()
         finally:
             await cancel_and_wait(*pings)
-        return False
+        return not self.are_missing()
 
     async def _ping(self, name: str) -> str:
         """Returns the name if the member at the remembered address still has it, and else ""."""
@@ -125,7 +137,9 @@ class RememberedMembers:
         rng.shuffle(others)
         others.sort(key=lambda x: (x.address.host == node.address.host, x.status != "alive"))
         members = self._missing | {each.name: each.address for each in others}
-        return dict([*members.items()][:MEMBERS_MAX])
+        first = [x.name for x in others if x.address.host != node.address.host]
+        names = [*dict.fromkeys([*first, *members])][:MEMBERS_MAX]
+        return {name: members[name] for name in names}
 
     def _seeds_digest(self) -> str:
         """A digest, because the arguments of a seed command may hold credentials."""
@@ -173,6 +187,6 @@ class RememberedMembersComponent(Component):
     async def running(self) -> AsyncIterator[None]:
         members = RememberedMembers(self.context, self.context.node, "members.json")
         async with members.running():
-            self.context.catalog._readiness.misses_members = members.are_missing
+            self.context.catalog._readiness.misses_members = members.is_cut_off
             await wait_at_most(PING_SECONDS, members.first_attempt.wait())
             yield

@@ -73,7 +73,7 @@ class Readiness:
     after starting, or while its pool rejects it.
 
     Attributes:
-        misses_members: returns whether an agent still looks for the members from before its stop.
+        misses_members: returns whether an agent knew other machines before its stop, and none now.
     """
 
     def __init__(self, node: gossip.Node, clock: Callable[[], float] | None = None) -> None:

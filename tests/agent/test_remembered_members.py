@@ -9,6 +9,7 @@ from gossip.agent import remembered_members
 from gossip.agent.component import Context
 from gossip.agent.component_list import INNER_COMPONENTS, build, running
 from gossip.agent.settings import AgentConfig
+from gossip.catalog.readiness import PoolData
 from tests.support import agent_process, wan_agents
 from tests.support.agent_http import HTTP, QUICK, http_of
 from tests.support.catalog_nodes import SECONDS_MAX, node
@@ -20,6 +21,7 @@ from tests.support.wan_agents import LOOPBACK, patience  # noqa: F401
 pytestmark = pytest.mark.sockets
 
 SEED, OTHER = f"{own_loopback(1)}:7946", f"{own_loopback(2)}:7946"
+THIRD = f"{own_loopback(2)}:7947"
 
 
 @pytest.fixture(autouse=True)
@@ -29,15 +31,21 @@ def times(monkeypatch):
 
 
 @asynccontextmanager
-async def agent(folder, seeds=(SEED,), **given):
+async def agent_context(folder, seeds, **given):
     async with node("a", seeds=seeds, bind=f"{own_loopback()}:0") as member:
         context = Context(member, AgentConfig(data_dir=folder), given=given)
         async with running(build(INNER_COMPONENTS, context)):
-            yield member
+            yield context
 
 
-async def remember_other(folder):
-    async with node("other", bind=OTHER), agent(folder) as member:
+@asynccontextmanager
+async def agent(folder, seeds=(SEED,), **given):
+    async with agent_context(folder, seeds, **given) as context:
+        yield context.node
+
+
+async def remember_other(folder, seeds=(SEED,)):
+    async with node("other", bind=OTHER), agent(folder, seeds) as member:
         await member.join(OTHER)
 
 
@@ -101,3 +109,41 @@ async def test_a_signal_keeps_the_members_and_a_request_to_leave_forgets_them(tm
                 assert len((await ask(http, "agent/members")).json) == members
                 await ask(http, "agent/leave", b"", method="PUT")
                 await again.end()
+
+
+async def test_it_joins_each_part_of_a_pool_that_was_switched_off(tmp_path):
+    async with node("b", bind=OTHER), node("c", bind=THIRD), agent(tmp_path) as member:
+        await member.join(OTHER, THIRD)
+    async with node("b", bind=OTHER), node("c", bind=THIRD), agent(tmp_path) as member:
+        await until(lambda: len(member.alive()) == 3)
+
+
+async def test_an_agent_whose_members_were_replaced_is_in_its_pool(tmp_path):
+    await remember_other(tmp_path, seeds=())
+    async with node("new", bind=THIRD) as new, agent_context(tmp_path, ()) as context:
+        assert context.catalog._readiness.state() is PoolData.CUT_OFF
+        await new.join(str(context.node.address))
+        await until(lambda: context.catalog._readiness.state() is PoolData.CURRENT)
+
+
+async def test_live_members_are_remembered_before_missing_ones(tmp_path, monkeypatch):
+    monkeypatch.setattr(remembered_members, "MEMBERS_MAX", 1)
+    await remember_other(tmp_path)
+    async with node("new", bind=THIRD), agent(tmp_path) as member:
+        await member.join(THIRD)
+    async with node("new", bind=THIRD), agent(tmp_path) as member:
+        assert member.joined
+
+
+async def test_the_only_machine_is_not_cut_off_without_its_former_workers(tmp_path):
+    async with node("worker", bind=f"{own_loopback()}:0") as worker, agent(tmp_path, ()) as member:
+        await member.join(str(worker.address))
+    async with agent_context(tmp_path, ()) as context:
+        assert context.catalog._readiness.state() is PoolData.CURRENT
+
+
+async def test_a_member_is_forgotten_once_another_member_has_its_address(tmp_path):
+    await remember_other(tmp_path)
+    async with agent(tmp_path) as member, node("successor", bind=OTHER):
+        await member.join(OTHER)
+        await until(lambda: not (tmp_path / "members.json").exists())

@@ -83,10 +83,11 @@ def command() -> None:
 @_rules
 def create(rules: Rules, source: str, destination: str, allow: bool, replace: bool) -> None:
     """Allow or deny the calls from SOURCE to DESTINATION."""
-    action, before = "allow" if allow else "deny", rules.action(source, destination)
-    if before not in (None, action) and not replace:
+    action = "allow" if allow else "deny"
+    before = None if replace else rules.action(source, destination)
+    if before not in (None, action):
         raise click.ClickException(f"`{before} {source} to {destination}` exists: give --replace")
-    if before != action or replace:
+    if before != action:
         rules.request("PUT", "/exact", {"Action": action}, source=source, destination=destination)
     click.echo(f"{action} {source} to {destination}")
 

@@ -143,11 +143,17 @@ class AgentClient:
         return True
 
     async def watch(
-        self, paths: Mapping[str, ResponseCallback], timeout: float, *, or_empty: bool = False
+        self,
+        paths: Mapping[str, ResponseCallback],
+        timeout: float,
+        *,
+        or_empty: bool = False,
+        is_local: bool = False,
     ) -> None:
         """Calls each path's callback with the current response, and later with each new one.
 
         Raises AgentError, in which case no path is watched. or_empty: see `request_with_retry`.
+        is_local: the paths list the agent's own instances, whose removal it knows without a sync.
         """
         first = {}
         for path, callback in paths.items():
@@ -156,13 +162,15 @@ class AgentClient:
                 callback(first[path])
         for path, callback in paths.items():
             index = first[path].headers.get("x-consul-index", "")
-            self.watch_in_background(path, callback, index)
+            self.run_in_background(self._watch(path, callback, index, is_local=is_local))
 
-    def watch_in_background(self, path: str, callback: ResponseCallback, index: str = "") -> None:
-        """Calls `callback` with each response after `index`, until `close`."""
-        self.run_in_background(self._watch(path, callback, index))
+    def watch_in_background(self, path: str, callback: ResponseCallback) -> None:
+        """Calls `callback` with each response, until `close`."""
+        self.run_in_background(self._watch(path, callback, ""))
 
-    async def _watch(self, path: str, callback: ResponseCallback, index: str) -> None:
+    async def _watch(
+        self, path: str, callback: ResponseCallback, index: str, *, is_local: bool = False
+    ) -> None:
         waiting = f"{path}{'&' if '?' in path else '?'}wait={WAIT_SECONDS}s&index="
         while True:
             try:
@@ -176,6 +184,8 @@ class AgentClient:
                     continue
             except GossipError as error:
                 index = ""  # a restarted agent may reuse indexes
+                if is_local and isinstance(error, _NotSyncedError):
+                    callback(AgentResponse([], {}))
                 self._log_once.warn("lost", f"{error}; keeping the last known data, and retrying")
             await asyncio.sleep(RETRY_SECONDS * rng.uniform(0.5, 1.5))
 

@@ -39,7 +39,8 @@ class ServiceHealth:
         wanted = f"Node.Address == {json.dumps(self._node_address)}"
         query = urlencode({"filter": wanted, "dc": self._datacenter})  # `dc` prevents failover
         path = f"health/service/{service}?{query}"
-        await agent.watch({path: partial(self._update, on_change)}, timeout, or_empty=True)
+        update = partial(self._update, on_change)
+        await agent.watch({path: update}, timeout, or_empty=True, is_local=True)
 
     def _update(self, on_change: Callable[[], object], response: AgentResponse) -> None:
         entries = [

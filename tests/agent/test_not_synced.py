@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
+from click.testing import CliRunner
 
 import gossip
 from gossip._io.seed_resolver import SeedError
@@ -16,11 +17,12 @@ from gossip.agent.component_list import INNER_COMPONENTS, build, running
 from gossip.agent.settings import AgentConfig
 from gossip.catalog import Intentions, readiness
 from gossip.catalog.readiness import PoolData
+from gossip.cli import intention
 from gossip.mesh import Mesh
 from tests.support.catalog_nodes import node, services
 from tests.support.mesh_pool import KEY, program, proxy, rule
 from tests.support.nodes import own_loopback, serf_node
-from tests.support.waiting import until
+from tests.support.waiting import SECONDS_MAX, until
 from tests.support.wan_agents import LOOPBACK, Agent
 
 pytestmark = pytest.mark.sockets
@@ -228,3 +230,26 @@ async def test_a_running_proxy_keeps_its_rules_when_its_agent_loses_them():
             await until(lambda: "deny worse" in refusal(db.endpoint, "worse"))
             assert refusal(db.endpoint, "evil")
             assert not refusal(db.endpoint)
+
+
+async def test_a_proxy_recovers_when_its_critical_service_is_deregistered():
+    async def until_checks_show(text):
+        async with asyncio.timeout(SECONDS_MAX):
+            while text not in (await new.ask("agent/checks")).text:
+                await asyncio.sleep(0)
+
+    async with agent() as new, program() as local:
+        service = {"Name": "db", "Port": local.port, "Check": {"TTL": "1h"}}
+        await new.ask("agent/service/register", service)
+        async with proxy(new, "db", local=local):
+            await until_checks_show("is critical")
+            await new.ask("agent/service/deregister/db", b"")
+            await until_checks_show("passing")
+
+
+async def test_the_command_creates_an_intention_that_may_replace_an_unknown_one():
+    async with agent({"http": f"{HERE}:8500"}) as new:
+        words = "create", "--replace", "web", "db", "--http", f"{HERE}:8500"
+        result = await asyncio.to_thread(CliRunner().invoke, intention.command, words)
+        assert result.exit_code == 0, result.exception
+        assert (await new.ask(CHECK)).json["Allowed"]

@@ -177,8 +177,9 @@ func (s *server) setRemoteView(view groupView) {
 func (s *server) isOutside() bool { return s.raftLeader() == "" && s.remoteView().Leader != "" }
 
 func (s *server) recordGroup(lineage []string) {
-	if before := s.identity().group(); before != "" {
-		s.log.Warn("this server's group is gone, so it now uses another", "from", before, "to", lineage[0])
+	if s.identity().group() != "" {
+		s.log.Warn("the former Raft group of this member has no leader, so the member now uses the group " +
+			"that has replaced it")
 	}
 	s.remember(func(ident *identity) { ident.Used, ident.Word = lineage, "" })
 }

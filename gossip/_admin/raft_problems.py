@@ -33,6 +33,9 @@ async def raft_problems(context: AdminContext) -> list[gossip.Problem]:
             text = _describe_missing_voters(await group.membership.fetch_servers())
         except gossip.GossipError as error:
             return [problem(node.name, f"this agent serves no keys and locks: {error}")]
+        voters, expect = len(group.status.voters), group.membership.expect
+        if not text and group.status.leader == node.name and voters < expect:  # as after a recovery
+            text = f"the Raft group has {voters} of {expect} voters: start more agents with --raft"
         return [problem(node.name, text, "voters")] if text else []
     if group is not None and (servers := group.membership.servers):
         lack = describe_voters([(each.name, each.healthy) for each in servers if each.voter])

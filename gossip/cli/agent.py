@@ -208,6 +208,8 @@ def _ignored_option(name: str) -> click.Option:
 @setting("service_key_file", "PATH")
 @setting("dns", "ADDRESS[:PORT]")
 @setting("raft", "FOLDER")
+@setting("raft_expect", "N")
+@setting("raft_voter", "on|off")
 @setting("raft_port", "PORT")
 @setting("wan", "ADDRESS[:PORT]")
 @click.option(

@@ -74,7 +74,7 @@ class Endpoint(NamedTuple):
             if error.code == 409:
                 raise StrictRestoreError(text.removesuffix("; nothing was restored")) from None
             if method == "GET" and text.startswith("No cluster leader"):
-                text += "; --stale saves the copy that this agent has"
+                text += "; --stale saves the copy of any running agent that has a replica"
             raise RequestError(f"the agent at {address} answers: {text}") from None
         except urllib.error.URLError as error:  # the request was not completely sent
             text = f"no agent serves HTTP at {address}: {error.reason}; see --http-addr"

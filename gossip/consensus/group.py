@@ -142,7 +142,6 @@ class Group(Starting):
             raise ArgumentError(f"expect must be from 1 to {EXPECT_MAX}, not {expect}")
         self._node = node
         self._directory = Path(os.path.abspath(directory))
-        self._expect = expect
         self._wanted_port = port
         self._port = 0
         self._tag = tag
@@ -174,7 +173,7 @@ class Group(Starting):
         # `conflicts` serves `gossip doctor`: why this member has stopped, or which groups compete.
         self.conflicts: tuple[str, ...] = ()
         self.map = Map(self._requests)
-        self.membership = Membership(self._requests, "server" if voter else "client")
+        self.membership = Membership(self._requests, "server" if voter else "client", expect)
         # `presence` and `kv` serve the HTTP API.
         self.presence = AgentSession(self._requests, node.name)
         # `keys` is the former name of `kv`.
@@ -242,7 +241,7 @@ class Group(Starting):
             "host": self._node.address.host,
             **self._ports(),
             "keys": _encoded(self._keys),
-            "expect": self._expect,
+            "expect": self.membership.expect,
             "role": self.membership.role,
             "patience": self._replace_after,
             "parent": os.getpid(),

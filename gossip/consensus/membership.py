@@ -36,15 +36,17 @@ class Membership:
 
     Attributes:
         role: takes effect when the engine starts.
+        expect: how many voters the group keeps while this member leads.
         restarting: whether this member keeps its vote when the group closes.
         servers: as this member's engine last reported them; empty with an engine before 0.9.0.
         has_data: whether this member's folder has, or had, a replica.
         waiting: why the group has no leader, and what helps.
     """
 
-    def __init__(self, requests: Requests, role: Role) -> None:
+    def __init__(self, requests: Requests, role: Role, expect: int) -> None:
         self._requests = requests
         self.role = role
+        self.expect = expect
         self.restarting = False
         self.servers: Sequence[Server] = ()
         self.has_data = False

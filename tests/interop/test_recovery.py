@@ -42,12 +42,12 @@ class Typing(Agent):
                 out = await typed.communicate(b"y\n")
                 assert typed.returncode == 0, (line, out)
 
-    async def doctor(self):
-        """Returns the exit code, and the findings about keys."""
+    async def doctor(self, code="keys"):
+        """Returns the exit code, and the findings with one code."""
         command = *GOSSIP, "doctor", f"--rpc-addr={self.address.host}", "--format=json"
         async with process(*command) as ended:
             findings = json.loads((await ended.communicate())[0])["findings"]
-        return ended.returncode, [each["text"] for each in findings if each["code"] == "keys"]
+        return ended.returncode, [each["text"] for each in findings if each["code"] == code]
 
 
 @pytest.mark.cell(5, seconds=30)
@@ -109,6 +109,7 @@ async def test_doctor_fails_at_an_agent_without_a_leader_or_with_a_stop_which_th
             assert await b.doctor() == (1, [refused.text.strip()])
             assert any("ERROR" in line and refused.text.strip() in line for line in b.log)
             assert (await a.doctor())[1] == []
+            assert "has 1 of 2 voters" in (await a.doctor("voters"))[1][0]
             await a.stop()
             await b.carry_out(UNDO)
             assert "No cluster leader" in (await ask(b.address, "kv/flag")).text

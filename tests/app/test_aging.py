@@ -11,7 +11,7 @@ from gossip._app.functions import admission, call_queue, callee, executor, featu
 from gossip._native import calls as native
 from tests.app.counters import KEYS, URL, count, counter, entries
 from tests.app.pool import Pool, on
-from tests.support.idle_hours import HOUR, idle_for
+from tests.virtual.idle_hours import HOUR, idle_for
 
 
 def booking(app, worker):

@@ -6,7 +6,7 @@ import pytest
 
 import gossip
 import gossip.sim
-from tests.support.idle_hours import HOUR, idle_for
+from tests.virtual.idle_hours import HOUR, idle_for
 
 
 async def member(name, settings):

@@ -8,7 +8,7 @@ import gossip
 import gossip.sim
 from gossip._runtime.diagnostics import report_request
 from gossip._topics.limits import RECENT_FAILURE_SECONDS
-from tests.support.idle_hours import HOUR, idle_for
+from tests.virtual.idle_hours import HOUR, idle_for
 
 from .topic_pool import pool
 

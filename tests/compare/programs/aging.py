@@ -3,7 +3,7 @@
 import asyncio
 
 import gossip.sim
-from tests.support.idle_hours import HOUR, idle_for
+from tests.virtual.idle_hours import HOUR, idle_for
 
 IDLE_SECONDS = 14 * HOUR
 """Less than a day, so that the pool still lists both members as failed."""

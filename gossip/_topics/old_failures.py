@@ -37,8 +37,8 @@ class OldFailures:
         self._is_checking = self._is_check_due = False
 
     def on_failure(self) -> None:
-        """Checks the address once the failure is old. If only the process hung, the last gap then
-        comes at that time, and not at some later join."""
+        """Checks the address once the failure is old. If the process hung and was killed, the
+        last gap then comes at that time, and not at some later join."""
         self.close()
         seconds = limits.RECENT_FAILURE_SECONDS + 1
         self._timer = self._links.dialer.call_later(seconds, self._check_addresses_soon)
@@ -83,7 +83,7 @@ class OldFailures:
 
     async def _check_addresses(self) -> None:
         while self._is_check_due:
-            self._is_check_due, names = False, self._gaps.unreachable()
+            self._is_check_due, names = False, self._gaps.may_still_run()
             for start in range(0, len(names), limits.ADDRESS_CHECKS_MAX):
                 some = names[start : start + limits.ADDRESS_CHECKS_MAX]
                 await asyncio.gather(*map(self._check_address, some))
@@ -95,8 +95,11 @@ class OldFailures:
             return
         loop = self._driver.loop
         with suppress(OSError):  # includes the timeout
+            may_still_run = False
             async with asyncio.timeout(self._links.layer.config.tcp_timeout):
                 with suppress(ConnectionRefusedError):
                     transport, _ = await loop.create_connection(asyncio.Protocol, *member.address)
                     transport.close()
-            self._gaps.address_answered(name)
+                    # The port of a process that hangs accepts, too, and it may yet publish.
+                    may_still_run = not self._driver.up_at(member.address)
+            self._gaps.address_answered(name, has_ended=not may_still_run)

@@ -89,3 +89,38 @@ async def test_without_any_sign_the_gap_comes_when_the_member_is_reaped(world):
     world.heal()
     await idle_for(HOUR)
     assert log.gaps == 1
+
+
+@idle_or_active
+@gossip.sim.test(seeds=1)
+async def test_a_join_is_a_gap_after_a_worker_that_hung_for_long_was_killed(world, topics):
+    """Its port accepts connections while it hangs, and it can publish until it is killed."""
+    (_, hung), (log, _) = await pool(world, "near", "hung")
+    world.stall(hung, HOUR)
+    await until_the_failure_is_old()
+    world.kill(hung)
+    await asyncio.sleep(1)
+    log.gaps = 0
+    for name in "successor", "another":
+        await world.run(member, name, topics)
+        await asyncio.sleep(3)
+        assert log.gaps == 1
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_clean_start_is_no_gap_if_another_member_has_the_failed_members_address(world):
+    _, (log,) = await pool(world, "near")
+    names = iter(["lost", "successor"])
+
+    async def next_member(_):
+        await member(next(names), True)
+
+    host = await world.run(next_member, "machine")
+    world.crash(host)
+    await asyncio.sleep(60)
+    await world.restart(host)
+    await until_the_failure_is_old()
+    log.gaps = 0
+    await world.run(member, "new", True)
+    await asyncio.sleep(15)
+    assert log.gaps == 0

@@ -59,11 +59,12 @@ class AdminContext:
     def require_joined(self) -> None:
         """Raises StateError until the node has synced, as clients would trust an empty result."""
         if not self.ready():
+            seeds = "" if self.services is None else self.services._readiness.seeds_text
+            where = f" (seeds: {seeds})" if seeds else ""
             raise gossip.StateError(
-                "not joined yet: no member of the pool has answered. If the log reports another "
-                "key or label, correct that. If no other agent is left, wait until this one "
-                "continues alone (at most 5 minutes after its start); then you can save or "
-                "restore a snapshot"
+                f"not joined yet: no member of the pool has answered{where}. If the log reports "
+                "another key or label, correct that. If no other agent is left, wait until this "
+                "one continues alone (at most 5 minutes after its start)"
             )
 
     def not_synced(self) -> str:

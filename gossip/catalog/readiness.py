@@ -113,13 +113,17 @@ class Readiness:
         return self._seeds_are_remote and not self._node.state._running.has_synced()
 
     @property
+    def seeds_text(self) -> str:
+        """The first few seeds, for messages."""
+        seeds = static_seeds(self._node._retry_join.seeds)
+        return printable(", ".join(seeds[:SEEDS_SHOWN]) + (", ..." if seeds[SEEDS_SHOWN:] else ""))
+
+    @property
     def explanation(self) -> str:
         """Explains NOT_SYNCED, for errors, the log and `gossip doctor`."""
-        seeds = static_seeds(self._node._retry_join.seeds)
-        shown = ", ".join(seeds[:SEEDS_SHOWN]) + (", ..." if seeds[SEEDS_SHOWN:] else "")
         return (
             f"not synced yet: this machine has never received the pool's data from its seeds "
-            f"({printable(shown)}). If it is the first machine of its pool, list it among its own "
+            f"({self.seeds_text}). If it is the first machine of its pool, list it among its own "
             "seeds, or give it none"
         )
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from gossip._util.text import counted
+from gossip._util.text import counted, printable
 from gossip.cli import _options
 from gossip.cli._output import Output, output
 from gossip.cli._rpc_client import call_agent, read_payload
@@ -91,6 +91,8 @@ async def _read_tree(client: Client, prefix: str, *, names: bool) -> Any:
             if "does not know the question" not in str(error):
                 raise
             return await client.ask("kv-get", key=prefix, tree=True)  # an agent before release 0.5
+        if reason := page.get("not_synced"):
+            click.echo(f"WARNING: keys may be missing: {printable(reason)}", err=True)
         rows += page["rows"]
         if not (cursor := page["cursor"]):
             return rows

@@ -77,6 +77,7 @@ class AgentClient:
             raise ConfigError({"ca_file": f"{ca_file}: {error.strerror}"}) from None
         self._tasks: list[asyncio.Task[None]] = []
         self._log_once = LogOnce()
+        self._not_synced: set[str] = set()  # the watched paths that wait for the agent's first sync
 
     async def request(
         self, path: str, body: object = None, *, method: str = "GET", wait: float = 0.0
@@ -180,13 +181,20 @@ class AgentClient:
                     callback(response)
                 before, index = index, response.headers.get("x-consul-index", "")
                 self._log_once.reset("lost")
+                self._not_synced.discard(path)
+                if not self._not_synced:  # other paths succeed before the sync, too
+                    self._log_once.reset("sync")
                 if index != before:
                     continue
             except GossipError as error:
                 index = ""  # a restarted agent may reuse indexes
-                if is_local and isinstance(error, _NotSyncedError):
-                    callback(AgentResponse([], {}))
-                self._log_once.warn("lost", f"{error}; keeping the last known data, and retrying")
+                topic = "lost"
+                if isinstance(error, _NotSyncedError):
+                    topic = "sync"
+                    self._not_synced.add(path)
+                    if is_local:
+                        callback(AgentResponse([], {}))
+                self._log_once.warn(topic, f"{error}; keeping the last known data, and retrying")
             await asyncio.sleep(RETRY_SECONDS * rng.uniform(0.5, 1.5))
 
     def run_in_background(self, work: Coroutine[Any, Any, None]) -> None:

@@ -1,6 +1,7 @@
 """A member that has never had the data of its pool. Each loopback address is a machine."""
 
 import asyncio
+import json
 import sqlite3
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from types import SimpleNamespace
@@ -10,6 +11,7 @@ import pytest
 from click.testing import CliRunner
 
 import gossip
+from gossip._admin import commands
 from gossip._io.seed_resolver import SeedError
 from gossip._tls.spiffe import ServiceName
 from gossip.agent.component import Context
@@ -17,8 +19,8 @@ from gossip.agent.component_list import INNER_COMPONENTS, build, running
 from gossip.agent.settings import AgentConfig
 from gossip.catalog import Intentions, readiness
 from gossip.catalog.readiness import PoolData
-from gossip.cli import intention
-from gossip.mesh import Mesh
+from gossip.cli import intention, kv
+from gossip.mesh import Mesh, agent_client
 from tests.support.catalog_nodes import node, services
 from tests.support.mesh_pool import KEY, program, proxy, rule
 from tests.support.nodes import own_loopback, serf_node
@@ -253,3 +255,54 @@ async def test_the_command_creates_an_intention_that_may_replace_an_unknown_one(
         result = await asyncio.to_thread(CliRunner().invoke, intention.command, words)
         assert result.exit_code == 0, result.exception
         assert (await new.ask(CHECK)).json["Allowed"]
+
+
+async def test_an_export_warns_until_the_agent_has_synced():
+    async def export():
+        words = "export", "--rpc-addr", f"{HERE}:7373"
+        result = await asyncio.to_thread(CliRunner().invoke, kv.command, words)
+        assert [row["key"] for row in json.loads(result.stdout)] == ["x"]
+        return result.stderr
+
+    async with agent({"rpc_addr": f"{HERE}:7373"}) as new:
+        await new.ask("kv/x", b"1")
+        assert "keys may be missing: not synced yet" in await export()
+        async with seed():
+            await until(lambda: not new.context.not_synced())
+            assert not await export()
+
+
+async def test_a_lookup_before_the_join_names_the_seeds(monkeypatch):
+    monkeypatch.setattr(readiness, "ALONE_SECONDS", 3600.0)
+    async with agent() as new:
+        text = (await new.ask("kv/x")).text
+    assert text.startswith("not joined yet")
+    assert SEED in text
+    assert "snapshot" not in text
+
+
+async def test_doctor_reports_a_dead_seed_and_the_missing_sync_as_one_finding(monkeypatch):
+    dead = gossip.Problem(0.0, "seeds", "", "connection refused")
+    monkeypatch.setattr(gossip.Node, "problems", lambda _: [dead])
+    async with agent() as new:
+        findings = (await commands.doctor(new.context))["findings"]
+    (text,) = [each["text"] for each in findings if "--seed" in each["text"]]
+    assert "connection refused; not synced yet" in text
+
+
+async def test_a_watch_warns_once_while_other_watches_succeed(monkeypatch, caplog):
+    monkeypatch.setattr(agent_client, "RETRY_SECONDS", 0.01)
+    client, refused, changes = agent_client.AgentClient(f"{HERE}:8500"), [], []
+    async with AsyncExitStack() as stack:
+        async with agent({"http": f"{HERE}:8500"}) as new:
+            stack.push_async_callback(client.close)
+            await client.watch({"kv/missing": refused.append}, 0, or_empty=True, is_local=True)
+            client.watch_in_background("kv/x", changes.append)
+            for value in b"1", b"2", b"3":
+                changes.clear()
+                await new.ask("kv/x", value)
+                await until(lambda: changes)
+                refused.clear()
+                await until(lambda: refused)
+            assert caplog.text.count("keeping the last known data") == 1
+        await until(lambda: caplog.text.count("keeping the last known data") > 1)

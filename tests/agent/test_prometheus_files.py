@@ -15,6 +15,7 @@ import pytest
 
 from gossip.agent.components.metrics_collector import AgentCollector
 from gossip.cli.main import COMMANDS
+from gossip.consensus.membership import Server
 from gossip.contrib.prometheus import GossipCollector
 
 from .full_agent import whole_agent
@@ -42,6 +43,7 @@ async def test_each_query_names_metrics_and_labels_that_an_agent_exports(
     exported: dict[str, dict[str, set[str]]] = {}
     async with whole_agent(tmp_path, monkeypatch) as context:
         await context.catalog.register("web")
+        context.group.membership.servers = [Server("1", "a", voter=True, leader=True, healthy=True)]
         for metric in [
             *GossipCollector(context.node).collect(),
             *AgentCollector(context).collect(),

@@ -50,4 +50,5 @@ async def test_why_and_doctor_see_what_is_missing_in_the_other_datacenter(tmp_pa
         await two.context.forwarder.node.close()
         await until(one.context.forwarder.failed)
         assert "no gateway reaches dc2" in await why()
-        assert await doctor() == {"wan": "FAIL"}
+        # With no other gateway left, the local one may be the one that has lost the WAN.
+        assert await doctor() == {"wan": "FAIL", "wan-gateway": "WARN"}

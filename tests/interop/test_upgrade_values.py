@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import sys
+import tempfile
 from datetime import UTC, date, datetime, timedelta, timezone
 from pathlib import Path
 from zoneinfo import ZoneInfo
@@ -78,9 +79,10 @@ async def test_calls_and_entries_pass_through_an_upgrade_and_a_rollback(earlier)
 @pytest.mark.cell(processes=2, seconds=20)
 @pytest.mark.parametrize("is_stored", [False, True], ids=["handed over", "stored"])
 @pytest.mark.parametrize("earlier", [EIGHTH])
-async def test_ordinary_fields_pass_through_an_upgrade_and_a_rollback(earlier, is_stored, tmp_path):
-    store, sent = str(tmp_path) if is_stored else "", []
+async def test_ordinary_fields_pass_through_an_upgrade_and_a_rollback(earlier, is_stored):
+    sent = []
     async with APP_IN_USE, contextlib.AsyncExitStack() as stack:
+        store = stack.enter_context(tempfile.TemporaryDirectory()) if is_stored else ""
         network = stack.enter_context(contextlib.closing(Network()))
         seed = f"{network.host(1)}:7946"
         node = await stack.enter_async_context(gossip.Node("caller", bind=seed))

@@ -13,15 +13,15 @@ from gossip.agent.config.option_names import error_lines
 from gossip.agent.lifecycle import Agent
 from gossip.errors import ConfigError
 
+_AS_FOR_AGENT = "Check the files as for an agent with this option."
+
 
 @click.command("validate")
 @click.argument("paths", nargs=-1, required=True, type=click.Path(exists=True, path_type=Path))
-@click.option(
-    "--enable-local-script-checks",
-    is_flag=True,
-    help="Check the files as for an agent with this option.",
-)
-def command(paths: tuple[Path, ...], enable_local_script_checks: bool) -> None:
+@click.option("--enable-local-script-checks", is_flag=True, help=_AS_FOR_AGENT)
+@click.option("--key-file", metavar="PATH", help=_AS_FOR_AGENT)
+@click.option("--rpc-auth-file", metavar="PATH", help=_AS_FOR_AGENT)
+def command(paths: tuple[Path, ...], **options: str | bool | None) -> None:
     """Check files for --config-file and folders for --config-dir, without starting an agent.
 
     If an agent would not start with them, or would leave something out, print the reason and exit
@@ -29,7 +29,7 @@ def command(paths: tuple[Path, ...], enable_local_script_checks: bool) -> None:
     """
     files = [str(path) for path in paths if not path.is_dir()]
     folders = [str(path) for path in paths if path.is_dir()]
-    flags = {"enable_local_script_checks": True} if enable_local_script_checks else {}
+    flags = {name: value for name, value in options.items() if value}
     try:
         settings = load_settings(flags, files, folders)
         _print_messages("WARNING", settings.warnings)

@@ -101,3 +101,16 @@ def test_dots_in_strings_and_comments_are_no_nesting(validate) -> None:
 def test_only_the_first_errors_of_a_file_are_listed(validate) -> None:
     code, output = validate({f"key{number}": 1 for number in range(1000)})
     assert (code, output.count("\n")) == (2, 50)
+
+
+def test_the_options_that_its_messages_advise_are_accepted(tmp_path) -> None:
+    config, key = tmp_path / "agent.toml", tmp_path / "gossip.key"
+    config.write_text('bind = "0.0.0.0"')
+    key.touch(0o600)
+    key.write_text(CliRunner().invoke(main, ["keygen"]).stdout)
+    runner = CliRunner(env=dict.fromkeys(["GOSSIP_BIND", "GOSSIP_KEY", "GOSSIP_RPC_ADDR"]))
+    arguments = ["validate", str(config)]
+    for option in "--key-file", "--rpc-auth-file":
+        assert option in runner.invoke(main, arguments).output
+        arguments += [option, str(key)]
+    assert runner.invoke(main, arguments).output.strip() == NO_FAULT

@@ -44,7 +44,7 @@ async def test_all_voters_are_replaced_and_three_become_five():
         assert ":8300 " in await six[0].run("ss -ltn")
         for old, new, wanted in zip(six[:3], six[3:], ("234", "345", "456"), strict=True):
             agents.append(await start(new))
-            await new.until(f"{API}/kv/color")
+            await new.until(LIST_SERVERS, '"Voter": false')
             await agents.pop(0).stop()
             assert await voters(new) == wanted
             report = await new.until(f"{DOCTOR} || true", r"\nok .* keys ")

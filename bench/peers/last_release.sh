@@ -8,13 +8,15 @@ set -eu
 cd "$(dirname "$0")/../.."
 python=${PYTHON:-python}
 folder=build/bench/$1
+# Against a build that was kept from a run with -O0, every time would pass.
+settings="$("$python" -VV) ${CC:-} ${CFLAGS:-}"
 
-if [ ! -e "$folder/ready" ]; then
+if [ "$settings" != "$(cat "$folder/ready" 2> /dev/null)" ]; then
     rm -rf "$folder"
     mkdir -p "$folder"
     git archive "$1" | tar -x -C "$folder"
     (cd "$folder" && "$python" setup.py -q build_ext --inplace)
-    touch "$folder/ready"
+    echo "$settings" > "$folder/ready"
 fi
 rm -rf "$folder/bench" "$folder/tests"
 git ls-files --cached --others --exclude-standard bench tests |

@@ -77,6 +77,12 @@ def test_a_stage_during_which_the_source_changes_has_not_passed(run):
     assert run("release") == RELEASE[3:]
 
 
+def test_other_compiler_flags_install_the_package_again(run):
+    run("docs", CFLAGS="-O0", IN_install="mkdir $venv; build_inputs > $venv/ready")
+    run("docs", CFLAGS="-O0", IN_install="false")
+    run("docs", CFLAGS="-O3", IN_install="false", code=1)
+
+
 def test_only_a_release_skips_what_has_passed(run):
     run("release")
     assert {"docs", "pools", "gates"} <= {*run()}

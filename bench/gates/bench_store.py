@@ -45,6 +45,17 @@ class Worker(lab.Node):
     def begin(self, *order: object) -> None:
         print(json.dumps(order), file=self._process.stdin, flush=True)
 
+    def allocated(self) -> int:
+        """Bytes, once they have hardly changed for two seconds: loading needs more for a while."""
+        readings: list[int] = []
+        for _ in range(30):
+            self.begin("memory")
+            readings = [*readings[-2:], self._answer()["bytes"]]
+            if len(readings) == 3 and max(readings) - min(readings) < 50_000:
+                return readings[-1]
+            time.sleep(1)
+        raise TimeoutError(f"the worker's memory keeps changing: {readings}")
+
     def kill(self) -> None:
         self._process.kill()
         self.stop()
@@ -54,9 +65,13 @@ def start_workers(
     stack: ExitStack, count: int, stores: dict[str, str], **more: int
 ) -> list[Worker]:
     workers: list[Worker] = []
-    for _ in range(count):
+    for number in range(count):
         pools = {
-            name: {"store": store, "seeds": [f"127.0.0.1:{w.port[name]}" for w in workers]}
+            name: {
+                "name": f"worker-{number}",  # gives it the same keys in each run
+                "store": store,
+                "seeds": [f"127.0.0.1:{w.port[name]}" for w in workers],
+            }
             for name, store in stores.items()
         }
         workers.append(Worker(pools | more))
@@ -163,15 +178,20 @@ def test_a_worker_answers_at_once_beside_a_million_rows(tmp_path: Path, figures:
     figures.put("store_first_call_cpu", processor_seconds)
 
 
-def test_a_worker_has_memory_for_its_own_entries_only(tmp_path: Path, figures: Figures) -> None:
+def test_a_worker_has_memory_for_its_own_entries_only(
+    tmp_path: Path, figures: Figures, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Counts allocated bytes. Resident bytes vary by a quarter between runs."""
+    monkeypatch.setenv("PYTHONMALLOC", "malloc")  # so that malloc counts Python's objects, too
     stores, count = {"folder": str(tmp_path)}, 60_000
     with ExitStack() as stack:
         [empty] = start_workers(stack, 1, stores)
-        without_entries = empty.rss()
+        without_entries = empty.allocated()
     add_rows(tmp_path, count)
     with ExitStack() as stack:
         workers, deadline = start_workers(stack, 3, stores), time.monotonic() + 300
         while sum(own := [each.counters()["entries"]["folder"] for each in workers]) != count + 1:
             assert time.monotonic() < deadline, own
             time.sleep(0.2)
-        figures.put("store_memory", (workers[-1].rss() - without_entries) / own[-1])
+        for worker, entries in zip(workers, own, strict=True):  # the median counts
+            figures.put("store_memory", (worker.allocated() - without_entries) / entries)

@@ -2,7 +2,7 @@
 
 Its argument is a JSON object: for each pool the settings of its node, and for "redis" a port. It
 prints the ports of its nodes, and then answers each line of [pool, clients, calls of each]. A node
-without a store only calls.
+without a store only calls. The line ["memory"] asks for its allocated bytes.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ import redis.asyncio
 import uvloop
 
 import gossip
+from bench.support import memory
 
 PAGES = 200
 Call = Callable[[str], Awaitable[int]]
@@ -61,8 +62,12 @@ async def main(pools: dict[str, Any]) -> None:
                 await call(f"page{random.randrange(PAGES)}")
 
         while line := await asyncio.to_thread(sys.stdin.readline):
-            if line.strip():
-                name, clients, number = json.loads(line)
+            order = line.strip() and json.loads(line)
+            if order == ["memory"]:
+                print(json.dumps({"bytes": memory.in_use()}), flush=True)
+                continue
+            if order:
+                name, clients, number = order
                 await asyncio.gather(*(client_of(calls[name], number) for _ in range(clients)))
             entries = {name: len(each) for name, each in dicts.items()}
             print(json.dumps({"entries": entries, "first_call": first_call}), flush=True)

@@ -12,11 +12,12 @@ import subprocess
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any
 
 from bench.support import counts, tables
-from bench.support.figures import Figures
+from bench.support.figures import Figures, Result
 
 ROOT = Path(__file__).resolve().parents[2]
 FIGURES = ROOT / "build" / "bench" / "figures.json"
@@ -24,8 +25,16 @@ PAGE = ROOT / "docs/internals/benchmarks.md"
 PICTURES = ROOT / "docs/internals/pictures"
 BEGIN, END = "<!-- measured: begin -->", "<!-- measured: end -->"
 WIDTH, LABELS, ROW = 720, 230, 26
-# `ping_times` publishes the ping beside Go, with the default driver and 1,000 members.
-NOT_SHOWN = "ping_go", "ping_go_uncompressed"
+SHOWN = (
+    *("throughput_encrypted", "throughput_new", "*_1000_go", "ping_kinship"),
+    *("sealed_evp", "sealed_cryptography", "exchange_go", "memory_member"),
+    *("record_memory", "record_join", "look_alive", "look_pick", "look_owner"),
+    *("request_thread", "request_concurrent", "routing_*", "function_grpc"),
+    *("call_int*", "blocking_call", "blocking_owner_busy", "store_folder_*", "store_postgres_48"),
+    *("echo_*b_tls_*", "echo_1mb_bytes_*_grpc", "idle_websockets_10000"),
+    *("cache_hit", "limit_busy", "limit_new", "dns_*", "node_start"),
+)
+"""Patterns of the figures that the manual refers to, and that no other report publishes."""
 
 
 def bars(name: str, title: str, unit: str, values: Mapping[str, float]) -> str:
@@ -110,9 +119,10 @@ def pictures(extra: Mapping[str, Any]) -> list[str]:
     ]
 
 
-def table(title: str, rows: Sequence[Sequence[str]]) -> str:
-    lines = (f"| {' | '.join(row)} |" for row in (tables.HEAD, *rows))
-    return "\n".join([f"#### {title}", "", next(lines), "|---" * len(tables.HEAD) + "|", *lines])
+def table(results: Sequence[Result]) -> str:
+    shown = (it for it in results if any(fnmatch(it.figure.name, pattern) for pattern in SHOWN))
+    rows = (f"| {what} | {measured} |" for what, measured, *_ in map(tables.cells, shown))
+    return "\n".join(["| what | measured |", "|---|---|", *rows])
 
 
 def main() -> None:
@@ -127,10 +137,8 @@ def main() -> None:
         absent = (f"not measured: {name}" for name in figures.absent())
         raise SystemExit("\n".join([*absent, *tables.verdict(figures), "the page is not written"]))
     day = time.strftime("%Y-%m-%d", time.localtime(FIGURES.stat().st_mtime))
-    shown = [each for each in figures.results() if each.figure.name not in NOT_SHOWN]
-    subjects = (table(*each) for each in tables.by_subject(shown).items())
     heading = f"Measured on {day}: {run['machine']}; built for {run['build']}."
-    body = "\n\n".join([BEGIN, heading, *subjects, *pictures(run["extra"]), END])
+    body = "\n\n".join([BEGIN, heading, table(figures.results()), *pictures(run["extra"]), END])
     page = PAGE.read_text()
     PAGE.write_text(page[: page.index(BEGIN)] + body + page[page.index(END) + len(END) :])
 

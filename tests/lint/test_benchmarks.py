@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import fnmatch
 import re
 import tomllib
 from dataclasses import replace
 
 import pytest
 
+from bench.reports.performance_page import SHOWN
 from bench.support import tables
 from bench.support.figures import DECLARED, Figures, Limit
 
@@ -51,6 +53,10 @@ def test_only_counts_memory_the_core_and_the_readme_have_gates():
         decides = not figure.timed or is_core or figure.published is not None
         assert decides == bool(figure.gate or figure.is_count), name
         assert decides or not figure.target, name
+
+
+def test_the_figures_that_the_manual_shows_exist():
+    assert [pattern for pattern in SHOWN if not fnmatch.filter(DECLARED, pattern)] == []
 
 
 def test_each_build_has_a_count_for_each_hot_path():

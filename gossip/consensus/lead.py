@@ -135,7 +135,8 @@ class Lead:
     @property
     def held(self) -> bool:
         """Whether this process still leads, by its own clock."""
-        return self._held is not None and not self._lost
+        held = self._held  # read once, because other threads call this
+        return held is not None and not self._lost and not held[0].expired
 
     async def __aenter__(self) -> Self:
         if self._task is not None:

@@ -56,6 +56,11 @@ class Session:
         self.id = secrets.token_hex(8)
         self.over = False
 
+    @property
+    def expired(self) -> bool:
+        """Whether the deadline has passed. `over` follows only when the event loop runs."""
+        return now() >= self._deadline
+
     async def open(self) -> None:
         sent = now()
         await self._requests.write(
@@ -69,7 +74,8 @@ class Session:
     async def _renew(self) -> None:
         sent = now()
         await self._requests.call("renew", {"session": self.id}, LIFE - MARGIN)
-        self._deadline = sent + LIFE - MARGIN
+        if not (self._holders and self.expired):  # a holder may have seen the expiry
+            self._deadline = sent + LIFE - MARGIN
 
     async def _renew_loop(self) -> None:
         while not self.over:

@@ -13,7 +13,7 @@ import pytest
 import gossip
 from gossip.consensus import Group, LeadLost, Map, session
 from gossip.consensus.engine_requests import Requests
-from gossip.consensus.lead import Leads
+from gossip.consensus.lead import Lead, Leads
 
 
 class Background:
@@ -140,6 +140,37 @@ async def test_a_lead_is_lost_before_the_group_can_give_it_to_another(monkeypatc
     requests = SimpleNamespace(write=write, call=ask)
     await session.Session(requests, "a", lambda _: lost.set_result(next(time))).open()
     assert await lost < sent[0] + session.LIFE
+
+
+async def test_an_expired_lead_is_not_held_before_the_loop_runs_or_after_a_late_renewal(
+    monkeypatch,
+):
+    clock, renewing, answered = [0.0], asyncio.Event(), asyncio.Event()
+
+    async def write(*_, **__):
+        return {"fence": 1}
+
+    async def renew(*_):
+        renewing.set()
+        await answered.wait()
+
+    async def pause_while_leading():
+        async with Lead(leads, "job", None) as lead:
+            await renewing.wait()
+            clock[0] = 6.9
+            assert lead.held
+            clock[0] = 7.0
+            assert not lead.held
+            answered.set()
+            await asyncio.wait_for(asyncio.Future(), 10)
+
+    monkeypatch.setattr(session, "now", lambda: clock[0])
+    monkeypatch.setattr(session, "RENEW_EVERY", 0.0)
+    monkeypatch.setattr(session, "EXPIRY_POLL_SECONDS", 0.01)
+    requests = SimpleNamespace(write=write, call=renew)
+    leads = Leads(requests, session.Sessions(requests, "a", str), Background(), str)
+    with pytest.raises(LeadLost):
+        await pause_while_leading()
 
 
 async def test_a_job_does_not_begin_when_another_process_leads_meanwhile() -> None:

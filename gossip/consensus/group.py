@@ -264,6 +264,8 @@ class Group(Starting):
             self._background(self.presence.renew_forever())
         self._id, self._port = answer["id"], answer["port"]
         self.presence.id = f"agent-{self._id}"
+        if self.membership.role == "client":  # has no tag, so a copy of its folder goes unnoticed
+            self.presence.id += f"-{self._node.name!a}"
         self._background(self._publish_tag())
         self._background(self._send_peers())
 

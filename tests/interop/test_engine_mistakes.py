@@ -82,6 +82,38 @@ async def test_recover_leaves_a_wrong_folder_as_it_is_and_names_the_right_one():
         assert file.read_bytes() == b""
 
 
+@pytest.mark.cell(6, seconds=20)
+async def test_a_client_keeps_its_locks_through_a_crash_and_when_a_clone_of_its_machine_stops():
+    with tempfile.TemporaryDirectory() as place, closing(Network()) as network:
+        home = Path(place)
+        (home / "client.toml").write_text("raft_voter = false")
+        client = f"--join={network.host(1)}", f"--config-file={home / 'client.toml'}"
+
+        def agent(name, number, *options):
+            return Agent(name, network.host(number), home, f"--raft={home / name}.raft", *options)
+
+        voter = agent("voter", 1, "--raft-expect=1")
+        original, clone = agent("original", 2, *client), agent("clone", 3, *client)
+        try:
+            await voter.start()
+            await original.start()
+            session = (await original.says("session/create", {})).json["ID"]
+            assert (await original.says(f"kv/job?acquire={session}", b"")).json
+            original.kill()
+            await original.close()
+            shutil.copytree(home / "original.raft", home / "clone.raft")
+            await original.start()
+            await clone.start()
+            await clone.says("session/create", {})
+            await clone.says("operator/raft/configuration")  # waits until it knows the leader
+            await clone.stop()
+            assert (await original.says("kv/job")).json[0].get("Session") == session
+            await original.stop()
+            assert not (await voter.says("kv/job")).json[0].get("Session")
+        finally:
+            await asyncio.gather(*(each.close() for each in (voter, original, clone)))
+
+
 @pytest.mark.cell(5, seconds=30)
 async def test_a_copied_folder_is_refused_and_stays_out_when_its_original_is_down():
     with tempfile.TemporaryDirectory() as place, closing(Network()) as network:

@@ -122,6 +122,31 @@ func TestRecoveryCreatesANewGroup(t *testing.T) {
 	}
 }
 
+func TestARecoveryRaisesLockIndexOnlyForKeysThatWereLocked(t *testing.T) {
+	directory := t.TempDir()
+	s, end := alone(t, directory)
+	lock := func(key, session string) {
+		mustRequest(t, s, "write", command{Op: "open", Session: session, Life: 60_000, Of: &consulSession{}})
+		mustRequest(t, s, "write", command{Op: "steps", Steps: []step{
+			{Verb: "lock", Key: key, Session: session}, {Verb: "unlock", Key: key, Session: session},
+		}})
+	}
+	lock("locked", "before")
+	mustRequest(t, s, "write", command{Op: "set", Key: "plain"})
+	end()
+	if _, err := inspectDir(directory, true, 1000); err != nil {
+		t.Fatal(err)
+	}
+	s, end = alone(t, directory)
+	defer end()
+	for key, wanted := range map[string]uint64{"locked": 1002, "plain": 1, "missed": 1} {
+		lock(key, key)
+		if found := s.fsm.view(key).Locks; found != wanted {
+			t.Errorf("%s: %d, not %d", key, found, wanted)
+		}
+	}
+}
+
 func TestAPageCanBeLimitedToAPrefixAndToNames(t *testing.T) {
 	s, crash := alone(t, t.TempDir())
 	defer crash()

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
 import click
 import pytest
 from click.testing import CliRunner
 
 from gossip.cli import _options
-from gossip.cli._output import NoAgent, Output, output
+from gossip.cli._output import NoAgent, Output, is_interactive, output
 
 HEADINGS = ("NAME", "STATUS", "RTT", "TAGS")
 ROWS = [
@@ -83,3 +84,10 @@ def test_where_the_agent_is_comes_from_options_then_ours_then_serf_s_environment
 
 def test_no_agent_is_exit_code_3() -> None:
     assert ask(GOSSIP_RPC_AUTH="wrong") == 3
+
+
+@pytest.mark.parametrize("redirected", [None, "stdin", "stderr"])
+def test_a_command_may_ask_only_if_input_and_errors_are_at_a_terminal(monkeypatch, redirected):
+    for name in "stdin", "stderr":
+        monkeypatch.setattr(f"sys.{name}", SimpleNamespace(isatty=lambda n=name: n != redirected))
+    assert is_interactive() == (redirected is None)

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import random
+import shutil
 import signal
 
 import pytest
@@ -55,6 +56,73 @@ async def test_a_large_map_outlives_the_shutdown_of_the_oldest_20_of_30():
             assert (await young[number % 10].call("get", key=f"large-{number}"))[0] == "x" * 500_000
         names = {each.name for each in young}
         await young[0].status(lambda s: len(s["voters"]) == 3 and {*s["voters"]} <= names)
+
+
+@pytest.mark.cell(16, seconds=70)
+async def test_five_voters_survive_two_lost_disks_at_a_reboot_of_all_and_then_two_more():
+    async with fleet(random.Random(1), expect=5, replace_after=2.0) as group:
+        await group.start(1, 2, 3, 4, 5)
+        await group.settle()
+        await asyncio.gather(group.start(6, 7), group.start(8, voter=False))
+        lost = (await group.settle())[:2]
+        rebooted = group.running.keys() - lost
+        await group.kill(*group.running)
+        await group.start(*rebooted)
+        await group.start(*lost, new_disk=True)
+        await group.kill(*(await group.settle())[:2])
+        assert len(await group.settle()) == 5
+        await group.check()
+
+
+@pytest.mark.cell(10, seconds=40)
+async def test_a_clients_lock_has_no_second_holder_after_the_voters_reboot_and_one_is_replaced():
+    async with pool(0) as ctl:
+        voters = await started(ctl, 1, 2, 3)
+        [spare], [client] = await started(ctl, 4), await started(ctl, 5, voter=False)
+        await client.call("lead", name="job")
+        first = await client.saw("leads", WITHIN)
+        for voter in voters:
+            await voter.crash()
+        await asyncio.gather(*(ctl.start(n, seeds=[spare.host]) for n in (1, 2)))
+        [new] = await started(ctl, 3, directory=ctl.folder / "empty")
+        await new.call("lead", name="job")
+        await new.call("set", key="queued")
+        os.kill(engine := await client.engine(), signal.SIGSTOP)  # the renewals end
+        try:
+            lost, second = await client.saw("lost", WITHIN), await new.saw("leads", WITHIN)
+        finally:
+            os.kill(engine, signal.SIGCONT)
+        assert lost["clock"] < second["clock"]
+        assert first["fence"] < second["fence"]
+
+
+@pytest.mark.cell(16, seconds=60)
+async def test_a_group_of_eight_is_recovered_from_a_spare_and_survives_the_loss_of_that_spare():
+    async with pool(0) as ctl:
+        [voter, *_] = await started(ctl, 1, 2, 3)
+        [survivor, *_] = await started(ctl, 4, 5, 6)
+        await voter.call("set", key="color", value="blue")
+        await replicas(voter, 3)
+        await asyncio.gather(started(ctl, 7), started(ctl, 8, voter=False))
+        fence = await voter.call("fence", seconds=WITHIN)
+        for member in ctl.all:
+            await member.crash()
+            await member.close()
+
+        await asyncio.to_thread(inspect_directory, survivor.directory, recover=True)
+        survivor = await ctl.start(4, replace_after=1.0)
+        seeds = [survivor.host]
+        former_replica = await ctl.start(5, seeds=seeds, voter=False)
+        await former_replica.status(lambda status: "has stopped serving" in status["missing"])
+        shutil.rmtree(ctl.place(1))
+        others = await started(ctl, 1, 7, seeds=seeds)
+        others += await started(ctl, 8, seeds=seeds, voter=False)
+        await voters_become(survivor, 1, 4, 7)
+        await survivor.call("set", key="promoted")
+        await survivor.crash()
+        for member in others:
+            assert (await member.call("get", key="color"))[0] == "blue"
+            assert await member.call("fence", seconds=WITHIN) > fence
 
 
 @pytest.mark.cell(10, seconds=40)

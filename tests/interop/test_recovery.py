@@ -6,15 +6,18 @@ import os
 import shlex
 import shutil
 import tempfile
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from tests.interop.engine.pool import WITHIN
 from tests.interop.lab.addresses import Network
 from tests.interop.lab.agent import GOSSIP, Agent
 from tests.interop.lab.agents import process
 from tests.support.http_client import ask
 from tests.support.manual import blocks
+from tests.support.waiting import until
 
 SAVE, RESTORE, TAKE_OVER, RECOVER, UNDO, *_ = (
     each.text for each in blocks("sh", "docs/recovery.md")
@@ -119,3 +122,36 @@ async def test_doctor_fails_at_an_agent_without_a_leader_or_with_a_stop_which_th
         finally:
             await asyncio.gather(a.close(), b.close())
             network.close()
+
+
+@pytest.mark.cell(5, seconds=30)
+async def test_one_rebooted_agent_of_five_gives_new_machines_all_data_but_their_services():
+    async def has_all(agent):
+        paths = "kv/?keys", "connect/intentions", "catalog/nodes"
+        return all(["billing" in (await ask(agent.address, path)).text for path in paths])
+
+    with tempfile.TemporaryDirectory() as place, closing(Network()) as network:
+        join = f"--join={network.host(1)}"
+        agents = [Agent(f"a{n}", network.host(n), Path(place), join) for n in range(1, 6)]
+        writer, *lost, survivor = agents
+        try:
+            for agent in agents:
+                await agent.start()
+                await agent.says("agent/service/register", {"Name": "web"})
+            rule = "connect/intentions/exact?source=web&destination=billing"
+            await writer.says(rule, {"Action": "deny"})
+            await writer.says("kv/billing", b"on")
+            await writer.says("catalog/register", {"Node": "billing", "Address": network.host(9)})
+            await until(lambda: has_all(survivor), WITHIN, 0.1)
+            for agent in writer, *lost:
+                agent.kill()
+                await agent.close()
+                shutil.rmtree(agent.folder)
+            await survivor.stop()
+            for agent in agents:  # the new machines form a pool before the survivor is back
+                await agent.start()
+            for agent in agents:
+                await until(lambda agent=agent: has_all(agent), WITHIN, 0.1)
+                assert ("web" in (await agent.says("agent/services")).json) == (agent is survivor)
+        finally:
+            await asyncio.gather(*(agent.close() for agent in agents))

@@ -122,6 +122,30 @@ async def test_defaults_of_a_machine_that_was_cut_off_lose_against_what_the_pool
             await until(lambda node=node: dict(node.state.shared.items()) == merged)
 
 
+@pytest.mark.parametrize("file", ["kept", "new"])
+async def test_defaults_of_a_rebooted_or_replaced_machine_lose_against_what_it_missed(
+    tmp_path, file
+):
+    async with workers() as start:
+        others = [await start(f"far-{n}", FAR, seeds=[FAR]) for n in range(3)]
+        pool = others[0].state.shared
+        pool.update(changed=b"old", deleted=b"old", revived=b"old")
+        del pool["revived"]
+        async with gossip.Node(
+            "here", bind=f"{HERE}:0", seeds=[FAR], state=True, state_path=tmp_path / "kept"
+        ) as here:
+            await until(lambda: {*here.state.shared} == {"changed", "deleted"})
+        wanted = dict.fromkeys(("changed", "revived", "added"), b"pool")
+        pool.update(wanted)
+        del pool["deleted"]
+        here = await start("here", HERE, seeds=[own_loopback(2)], state_path=tmp_path / file)
+        for key in *wanted, "deleted", "new":
+            here.state.shared.setdefault(key, b"here")
+        await here.join(FAR)
+        wanted["new"] = b"here"
+        await until(lambda: all(dict(n.state.shared.items()) == wanted for n in (here, *others)))
+
+
 async def test_the_first_machine_keeps_its_defaults_and_can_change_them(tmp_path):
     async with workers() as start:
         first = await start("first", HERE, state_path=tmp_path / "state")

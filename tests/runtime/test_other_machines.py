@@ -122,6 +122,7 @@ async def test_defaults_of_a_machine_that_was_cut_off_lose_against_what_the_pool
             await until(lambda node=node: dict(node.state.shared.items()) == merged)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["kept", "new"])
 async def test_defaults_of_a_rebooted_or_replaced_machine_lose_against_what_it_missed(
     tmp_path, file

@@ -73,3 +73,28 @@ async def test_calls_are_retried_although_their_writes_break_the_connection(key)
             await function.at_owner(number)
         _, *results = await asyncio.gather(block_until_left(), *map(function.at_owner, range(20)))
     assert results == [*range(0, 40, 2)]
+
+
+async def test_a_stop_waits_longer_for_a_blocked_caller_that_lacks_a_large_result():
+    has_begun, is_blocked = threading.Event(), threading.Event()
+    size = 1_000_000  # more than the receive buffer of a socket
+
+    def report() -> bytes:
+        has_begun.set()
+        is_blocked.wait(60)
+        return bytes(size)
+
+    app, other = gossip.App("test"), gossip.blocking.App("test")
+    function = app.function(timeout=60)(report)
+    other.function(timeout=60)(report)
+    async with gossip.Node("caller") as node, app.run(node):
+        leaver = await asyncio.to_thread(gossip.blocking.Node("leaver").start)
+        await asyncio.to_thread(other.start, leaver)
+        call = asyncio.ensure_future(function.at("leaver"))
+        await until(has_begun.is_set)
+        is_blocked.set()
+        stop = threading.Thread(target=leaver.__exit__, args=(None, None, None))
+        stop.start()
+        stop.join(7)  # blocks the caller's loop
+        await asyncio.to_thread(stop.join)
+        assert len(await call) == size

@@ -4,6 +4,7 @@ import dataclasses
 import sys
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
+from enum import Enum
 from random import Random
 from typing import Literal
 from uuid import UUID
@@ -13,6 +14,7 @@ import pydantic
 import pytest
 
 from gossip._app.values import models, standard
+from gossip._app.values.codec import Codec
 from gossip._app.values.compiler import converter_for
 from gossip._native.values import pack
 from tests.app.drawn_values import exactly
@@ -113,3 +115,12 @@ def test_a_usual_value_runs_no_python_code(annotation, value):
 def test_a_model_that_holds_the_value_of_a_member_runs_no_python_code():
     model, _ = placements(State)[2]
     assert not python_calls(converter_for(model), model(it=State.READ))
+
+
+def test_a_literal_may_be_a_member_without_a_hash():
+    class Mode(Enum):
+        FAST = 1
+        __hash__ = None
+
+    codec = Codec(Literal[Mode.FAST], "the mode")
+    assert codec.decode(codec.encode(Mode.FAST)) is Mode.FAST

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum, EnumType
@@ -141,7 +141,9 @@ def literal(choices: tuple[Any, ...]) -> Converter:
     general = Adapted(None, Plain(), encode, decode, check=check)
     pairs = [*zip(choices, encoded, strict=True)]
     fits_table = all(
-        type(plain) in _LITERALS and type(choice).__eq__ in (object.__eq__, type(plain).__eq__)
+        type(plain) in _LITERALS
+        and isinstance(choice, Hashable)
+        and type(choice).__eq__ in (object.__eq__, type(plain).__eq__)
         for choice, plain in pairs
     )
     return FastLiteral(general, pairs) if fits_table else general

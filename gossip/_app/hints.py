@@ -26,6 +26,7 @@ class NoDirectCall:
 
     if not TYPE_CHECKING:
         do_not_call_in_templates = True  # Django would call the object in `{{ total.at_all }}`
+        __test__ = False  # pytest would run an imported function such as `test_connection`
 
         def __call__(self, /, *args, **kwargs):
             name = self.__wrapped__.__name__

@@ -39,3 +39,10 @@ def test_a_template_of_django_reaches_the_methods_of_a_function():
     function = gossip.blocking.App("site").function()(count)
     function.at_all = lambda: {"w0": 1}
     assert Variable("count.at_all").resolve({"count": function}) == {"w0": 1}
+
+
+@both_apps
+def test_pytest_does_not_collect_a_remote_function_with_the_name_of_a_test(make, request):
+    module = request.node.parent
+    collect = module.ihook.pytest_pycollect_makeitem
+    assert collect(collector=module, name="test_count", obj=make("site").function()(count)) is None

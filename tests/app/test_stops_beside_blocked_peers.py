@@ -104,3 +104,34 @@ async def test_each_step_waits_for_an_older_peer_that_cannot_retry(world):
     counts = blocked.count()
     await pool.stop(leaver)
     assert await counts == [1] * 30
+
+
+def logins(app, worker):
+    worker.limit = app.limit("logins", 5, per=3600)
+
+
+@story_test()
+async def test_a_clear_succeeds_although_it_misses_the_leaver(world):
+    pool = Pool(world, logins)
+    other, leaver = await pool.add(2)
+    [blocked] = await pool.add(serve=False)
+    for key in range(10):
+        assert await on(other, other.limit.take(key, 5))
+    world.block_loop(blocked.host, 8)
+    clears = asyncio.gather(*(on(blocked, blocked.limit.clear(key)) for key in range(10)))
+    await pool.stop(leaver)
+    await clears
+    for key in range(10):
+        assert await on(other, other.limit.take(key, 5))
+
+
+@story_test()
+async def test_a_clear_fails_if_a_connection_breaks(world):
+    pool = Pool(world, logins)
+    caller, blocked = await pool.add(2)
+    world.block_loop(blocked.host, 8)
+    clear = on(caller, caller.limit.clear())
+    await asyncio.sleep(0.1)
+    pool.kill(blocked)
+    with pytest.raises(gossip.RequestError):
+        await clear

@@ -17,6 +17,7 @@ import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeAlias
+from weakref import WeakSet
 
 from gossip._app import limits
 from gossip._app.context import AppContext
@@ -75,6 +76,7 @@ class RateLimits(Feature[_RateOf]):
         self._addresses: dict[str, tuple[bytes, int]] = {}
         self._rows = app.message("limit.rows", self._on_rows)
         self._clear = app.message("limit.clear", self._on_clear)
+        self._stopped_peers: WeakSet[Peer] = WeakSet()
         self._persistence: Persistence | None = None
         if app.store is not None:
             from gossip._app.rate_limit import persistence
@@ -94,6 +96,8 @@ class RateLimits(Feature[_RateOf]):
 
     def on_close(self, peer: Peer, orderly: bool) -> None:
         self.takes.by_session.pop(peer.name, None)
+        if orderly:
+            self._stopped_peers.add(peer)
 
     # Clearing counts.
 
@@ -109,11 +113,17 @@ class RateLimits(Feature[_RateOf]):
         self._driver.require_running_loop()
         peers = [self.app.local, *self.peers.values()]
         requests = [self._clear.request(peer, timeout, key) for peer in peers]
-        deleted = 0
-        for result in await asyncio.gather(*requests, return_exceptions=True):
-            if isinstance(result, BaseException):
+        results = await asyncio.gather(*requests, return_exceptions=True)
+        deleted, must_repeat = 0, False
+        for peer, result in zip(peers, results, strict=True):
+            if not isinstance(result, BaseException):
+                deleted += result
+            elif peer in self._stopped_peers:
+                must_repeat = True  # that peer may have handed its counts over meanwhile
+            else:
                 raise result
-            deleted += result
+        if must_repeat:
+            deleted += await self._clear_everywhere(key, timeout)
         return deleted
 
     def _on_clear(self, peer: Peer, key: int | None) -> int:

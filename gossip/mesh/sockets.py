@@ -11,6 +11,7 @@ from gossip._io import tcp
 from gossip._io.accept_loop import Listener
 from gossip._io.server_socket import FILE_LIMIT_HINT, bind_error, files_max
 from gossip._io.tasks import cancel_and_wait
+from gossip._io.tcp_state import reset_on_close
 from gossip.members import Address
 from gossip.mesh.errors import RefusedError
 from gossip.mesh.log_once import LogOnce, log
@@ -75,7 +76,7 @@ async def staggered_connect(
 class Listeners:
     """The listening sockets of a proxy, gateway or `Mesh`, with one task per connection.
 
-    Connections may use half of the process's file descriptors; further ones are closed.
+    Connections may use half of the process's file descriptors; further ones are reset.
     """
 
     def __init__(self, owner: str, files_each: int) -> None:
@@ -97,6 +98,7 @@ class Listeners:
 
         def accepted(client: socket.socket) -> None:
             if (len(self.tasks) + 1) * self._files_each > files_max() // 2:
+                reset_on_close(client)  # or the caller would see a complete, empty answer
                 client.close()
                 self._warn_exhausted("calls take half of the files that this process may open")
                 return

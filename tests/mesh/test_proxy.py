@@ -85,6 +85,22 @@ async def test_a_program_that_breaks_off_is_an_error_for_its_caller() -> None:
             await exchanged(streams)
 
 
+async def test_an_answer_whose_proxy_stops_is_reset_although_other_instances_remain() -> None:
+    async with (
+        agent() as a,
+        program() as local,
+        proxy(a, "db", local=local) as first,
+        proxy(a, "web", "db") as web,
+        call(web.upstreams["db"]) as streams,
+    ):
+        assert await exchanged(streams) == b"x"
+        async with agent("b", a) as b, proxy(b, "db", local=local), proxy(a, "db", local=local):
+            await first.listeners.close()
+            with pytest.raises(ConnectionResetError):
+                await streams[0].read()
+            assert await said(web.upstreams["db"]) == b"hi"
+
+
 async def test_a_caller_that_does_not_read_holds_the_program_back() -> None:
     full = asyncio.Event()
 
@@ -492,7 +508,8 @@ async def test_calls_take_at_most_half_of_the_open_files(monkeypatch, caplog) ->
     ):
         assert await exchanged(streams) == b"x"
         monkeypatch.setattr(sockets, "files_max", lambda: 7)
-        assert await said(web.upstreams["db"], b"") == b""
+        with pytest.raises(ConnectionResetError):
+            await said(web.upstreams["db"], b"")
         assert await exchanged(streams) == b"x"
     assert logged(caplog, "the proxy of web takes no more calls") == 1
 

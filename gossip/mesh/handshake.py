@@ -99,7 +99,7 @@ class ServiceEndpoint:
         self,
         target: ServiceName,
         routes: Callable[[], Iterable[Route]],
-        failover_failure: Callable[[ServiceName], str | None] = lambda _: None,
+        failover_failure: Callable[[ServiceName], str | None] | None = None,
     ) -> TLSTransport:
         """Returns a connection to an instance that has proved its name and accepted the caller.
 
@@ -120,7 +120,7 @@ class ServiceEndpoint:
                         break
                     await asyncio.sleep(HEAD_START)
         name = relative_name(self.require_identity().name, target)
-        if failure := failover_failure(target):
+        if failover_failure and (failure := failover_failure(target)):
             why += f"; {printable(failure)}"
         raise UnreachableError(f"{self.service} cannot call {name}: {why}")
 

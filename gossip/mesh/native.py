@@ -25,7 +25,7 @@ from gossip.mesh.handshake import ACCEPTED, PEER, ServiceEndpoint, close_and_wai
 from gossip.mesh.local_credentials import LocalCredentials
 from gossip.mesh.sockets import Listeners
 from gossip.mesh.ssl_contexts import MeshSSLContext
-from gossip.mesh.upstreams import RemoteUpstreams
+from gossip.mesh.upstreams import RemoteUpstreams, may_fail_over
 
 Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
@@ -145,20 +145,21 @@ class Mesh(Closing):
         if is_remote and not self._uses_agent and not self._local_credentials.needs_agent():
             text = f"only agents know the roots of {target.datacenter}: give this Mesh http=URL"
             raise gossip.StateError(text)
-        remote = self._remote
-        if self._failover and not is_remote and target not in remote.failures:
+        remote, failover = self._remote, self._failover and may_fail_over(name)
+        if failover and target not in remote.failures:
             # In the background, so that calls to local instances never wait for the agent.
             remote.failures[target] = "the agent has not said where to fail over"
             self._agent.watch_in_background(remote.path(target), partial(remote.update, target))
-        routes = partial(self._routes, target)
-        return self._track(await self._endpoint.dial(target, routes, remote.failures.get))
+        routes = partial(self._routes, target, failover)
+        failure = remote.failures.get if failover else None
+        return self._track(await self._endpoint.dial(target, routes, failure))
 
     def _track(self, tls: TLSTransport) -> TLSTransport:
         self._connections.add(tls)
         tls.lost.add_done_callback(lambda _: self._connections.discard(tls))
         return tls
 
-    def _routes(self, target: ServiceName) -> Iterator[Route]:
+    def _routes(self, target: ServiceName, failover: bool) -> Iterator[Route]:
         catalog, node = self.services.look(), self.services.node
 
         def updated(instances: Instances, found: Iterable[Instance]) -> Instances:
@@ -171,7 +172,8 @@ class Mesh(Closing):
         if found:
             self._instances[target] = direct
         gateways = updated(self._gateways, catalog.find(GATEWAY))
-        return chain(dial_order(target, direct, gateways), self._remote.routes(target, gateways))
+        remote = self._remote.routes(target, gateways) if failover else ()
+        return chain(dial_order(target, direct, gateways), remote)
 
     async def _follow_failures(self) -> None:
         node = self.services.node

@@ -36,7 +36,7 @@ from gossip.mesh.registration import Registration, choose_address, shut_down
 from gossip.mesh.relay import RelayProtocol, relay
 from gossip.mesh.service_health import ServiceHealth
 from gossip.mesh.sockets import HEAD_START, Listeners, dial_tcp
-from gossip.mesh.upstreams import WAITS_FOR, Upstreams
+from gossip.mesh.upstreams import WAITS_FOR, Upstreams, may_fail_over
 
 PROGRAM_SECONDS = 5.0
 """How long the program may take to accept a connection."""
@@ -97,7 +97,7 @@ class Proxy:
             target = self.endpoint.target(name)
             await self._upstreams.add(target, datacenter, timeout)
             self.upstreams[name] = self.listeners.open(
-                address, partial(self._handle_outbound, target)
+                address, partial(self._handle_outbound, target, may_fail_over(name))
             )
         if self._config.local is not None:
             await self._start_inbound(self._config.local, timeout)
@@ -114,10 +114,11 @@ class Proxy:
 
     # Outbound connections.
 
-    async def _dial(self, target: ServiceName) -> TLSTransport:
+    async def _dial(self, target: ServiceName, failover: bool) -> TLSTransport:
         try:
-            routes = partial(self._upstreams.routes, target)
-            tls = await self.endpoint.dial(target, routes, self._upstreams.failure)
+            routes = partial(self._upstreams.routes, target, failover)
+            failure = self._upstreams.failure if failover else None
+            tls = await self.endpoint.dial(target, routes, failure)
         except (RefusedError, UnreachableError) as error:
             is_refusal = isinstance(error, RefusedError)
             self._log_once.warn(target, str(error), is_refusal and str(error))
@@ -125,7 +126,9 @@ class Proxy:
         self._log_once.reset(target)
         return tls
 
-    async def _handle_outbound(self, target: ServiceName, sock: socket.socket) -> None:
+    async def _handle_outbound(
+        self, target: ServiceName, failover: bool, sock: socket.socket
+    ) -> None:
         """Proxies an outbound connection. Reads nothing until an instance has accepted it."""
         reset_on_close(sock)
         try:
@@ -134,7 +137,7 @@ class Proxy:
                     (target, refusal), f"a call to {target.service} ends: {refusal}"
                 )
                 raise PermissionError(refusal)
-            tls = await self._dial(target)
+            tls = await self._dial(target, failover)
         except BaseException:
             sock.close()
             raise
@@ -148,12 +151,13 @@ class Proxy:
         """
         deadline = asyncio.get_running_loop().time() + timeout
         own = self.endpoint.require_identity().name
-        for target in self._upstreams.instances:
+        for name in self.upstreams:
+            target, failover = self.endpoint.target(name), may_fail_over(name)
             is_local = target.datacenter == own.datacenter
             self._startup_meta = {WAITS_FOR: target.service} if is_local else {}
             while not (self.address and await self._upstreams.waits_for(target, own)):
                 try:
-                    self.listeners.run(close_and_wait(await self._dial(target)))
+                    self.listeners.run(close_and_wait(await self._dial(target, failover)))
                     break
                 except (RefusedError, UnreachableError):
                     if asyncio.get_running_loop().time() > deadline:

@@ -17,6 +17,11 @@ WAITS_FOR = "waits_for"
 """The key in a proxy's `Meta` that names the upstream for which its program waits to start."""
 
 
+def may_fail_over(name: str) -> bool:
+    """A call to `db` may go to another datacenter. One to `db.london` may not, even in London."""
+    return "." not in name
+
+
 class RemoteUpstreams:
     """The other datacenters to which the agent fails over, for each service that is called."""
 
@@ -74,10 +79,11 @@ class Upstreams:
     def _on_instances(self, target: ServiceName, response: AgentResponse) -> None:
         self.instances[target].update(self._remote.update(target, response))
 
-    def routes(self, target: ServiceName) -> Iterator[Route]:
+    def routes(self, target: ServiceName, failover: bool) -> Iterator[Route]:
         """Yields the routes to try for a call, ending with those to the failover datacenter."""
         yield from dial_order(target, self.instances[target], self._gateways)
-        yield from self._remote.routes(target, self._gateways)
+        if failover:
+            yield from self._remote.routes(target, self._gateways)
 
     def failure(self, target: ServiceName) -> str:
         """Returns why a service cannot fail over, or "" if it can or is not meant to."""

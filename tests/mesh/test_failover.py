@@ -444,6 +444,49 @@ async def test_a_mesh_fails_over_only_if_it_is_asked_to(tmp_path, monkeypatch):
             assert await said(mesh.connect("db"), b"") == b"dc1"
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("caller", ["proxy", "mesh"])
+async def test_a_call_that_names_its_own_datacenter_stays_there(tmp_path, monkeypatch, caller):
+    async with (
+        wan_agents.datacentres(tmp_path, failover=True) as (plain, here, there),
+        gateway(plain),
+        gateway(there),
+        program(named(b"dc1")) as near,
+        program(named(b"dc2")) as far,
+        proxy(there, "db", local=far),
+        proxy(here, "web", "db", "db.dc1") as web,
+        Mesh(here.context.catalog, "web", http=url_of(here), failover=True) as mesh,
+    ):
+        reach = mesh.connect if caller == "mesh" else web.upstreams.get
+        assert await said(reach("db"), b"") == b"dc2"
+        with monkeypatch.context() as impatient:
+            impatient.setattr(handshake, "RETRY_SECONDS", 0.0)
+            with pytest.raises(ConnectionError):
+                await said(reach("db.dc1"), b"")
+            with pytest.raises(UnreachableError):
+                await web.wait_for_upstreams(0)
+        async with proxy(here, "db", local=near):
+            assert await said(reach("db.dc1"), b"") == b"dc1"
+
+
+async def test_a_lookup_that_names_one_of_three_datacenters_never_fails_over():
+    def member(name, datacenter, *seeds):
+        wan_join = [str(each.context.forwarder.node.address) for each in seeds]
+        settings = {"datacenter": datacenter, "wan": wan_agents.LOOPBACK, "wan_join": wan_join}
+        return wan_agents.agent(name, key=None, failover=True, **settings)
+
+    async with member("a", "dc1") as one, member("c", "dc3", one) as three:
+        await register(three, "127.0.3.3", 80)
+        for name in "b", "b", "new":  # the first start, a reboot and a replacement
+            async with member(name, "dc2", one, three) as two:
+                for at in one, two:
+                    await becomes(["127.0.3.3"], addresses, at)
+                    await becomes("127.0.3.3", resolved, at)
+                    for dc in "dc1", "dc2":
+                        await becomes([], addresses, at, f"{HEALTH}&dc={dc}")
+                        assert await resolved(at, f"db.service.{dc}.consul") == Code.NO_SUCH_NAME
+
+
 async def fails_with(mesh, reason):
     with pytest.raises(UnreachableError) as raised:
         await mesh.connect("db")

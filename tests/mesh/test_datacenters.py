@@ -1,4 +1,4 @@
-"""Two datacenters: what `why` and `doctor` see of a cut."""
+"""Two datacenters: what `why` and `doctor` see of a cut, and what works after it."""
 
 from __future__ import annotations
 
@@ -7,9 +7,11 @@ from contextlib import AsyncExitStack
 
 import pytest
 
-from gossip.servers.http.wan import forwarder
+from gossip import node_config
+from gossip.servers.http.wan import forwarder, roots
 from tests.support import wan_agents
-from tests.support.mesh_pool import gateway, program, proxy, rule
+from tests.support.mesh_pool import gateway, program, proxy, rule, said
+from tests.support.nodes import QUICK
 from tests.support.waiting import SECONDS_MAX, until
 
 LOOPS = ["uvloop"]
@@ -52,3 +54,41 @@ async def test_why_and_doctor_see_what_is_missing_in_the_other_datacenter(tmp_pa
         assert "no gateway reaches dc2" in await why()
         # With no other gateway left, the local one may be the one that has lost the WAN.
         assert await doctor() == {"wan": "FAIL", "wan-gateway": "WARN"}
+
+
+def replace_key(keyring, key: bytes) -> None:
+    former = keyring.primary
+    keyring.add(key)
+    keyring.use(key)
+    keyring.remove(former)
+
+
+@pytest.mark.slow
+async def test_calls_resume_after_the_gateways_and_roots_were_forgotten(tmp_path, monkeypatch):
+    """A wrong key is the cut. tests/virtual/test_wan_partition.py has the real times."""
+    times = {"reconnect_timeout": 0.1, "reap_interval": 0.1, "heal_interval": 0.2}
+    for name, value in (QUICK | times | {"suspicion_mult": 20}).items():
+        monkeypatch.setitem(node_config.WAN, name, value)
+    monkeypatch.setattr(roots, "POLL_INTERVAL", 0.1)
+    async with (
+        wan_agents.datacentres(tmp_path) as (one, here, two),
+        gateway(one),
+        gateway(two),
+        program() as local,
+        proxy(two, "db", local=local),
+        proxy(here, "web", "db.dc2") as web,
+    ):
+        certificates = [each.context.calls.certificates for each in (one, here, two)]
+        nodes = [each.context.forwarder.node for each in (one, two)]
+        assert await said(web.upstreams["db.dc2"]) == b"hi"
+        with monkeypatch.context() as cut:
+            cut.setattr(roots, "ROOTS_TTL", 0.0)
+            replace_key(nodes[1].keyring, os.urandom(32))
+            await until(lambda: all(len(each.members()) == 1 for each in nodes))
+            await until(lambda: not any(each.remote_roots for each in certificates))
+            assert (await here.ask("kv/x?dc=dc2")).status == 500
+        replace_key(nodes[1].keyring, nodes[0].keyring.primary)
+        await until(lambda: all(each.remote_roots for each in certificates))
+        assert await said(web.upstreams["db.dc2"]) == b"hi"
+        assert (await here.ask("kv/x?dc=dc2", b"1")).json is True
+        assert (await two.ask("kv/x?dc=dc1")).status == 404

@@ -34,6 +34,17 @@ async def test_what_is_registered_at_one_node_is_found_at_all() -> None:
     assert b.own == {}
 
 
+async def test_the_standalone_field_does_not_count_against_the_size_of_a_service() -> None:
+    async with services("a") as a, services("b", a.node) as b:
+        await a.register("web", tags=[""])
+        size = len(a.node.state["service/web"].replace(b',"Standalone":true', b""))
+        largest = "x" * (65536 - size)
+        await a.register("web", tags=[largest])
+        await until(b, "web", ["a"], tag=largest)
+        with pytest.raises(gossip.ArgumentError, match="at most 65536 bytes"):
+            await a.register("web", tags=[largest + "x"])
+
+
 async def test_a_ttl_check_is_critical_until_the_program_says_it_works_and_when_it_is_silent() -> (
     None
 ):

@@ -9,6 +9,7 @@ import pytest
 import gossip
 import gossip.sim
 from gossip.catalog import Balancer
+from gossip.contrib.aiohttp import middleware
 from tests.contrib.routed_site import site_of
 
 each_client = pytest.mark.parametrize("kind", ["httpx", "aiohttp"])
@@ -227,6 +228,20 @@ async def test_a_slow_post_runs_once_if_aiohttp_does_not_store_its_response(worl
     monkeypatch.setattr(aiohttp.ClientRequest, "send", send_and_forget)
     async with site_of(world, "aiohttp") as site:
         assert (await site.send("POST", "/sleep/2"))[:2] == (200, 1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_post_leaves_a_dead_machine_if_an_inner_middleware_uses_wait_for(world):
+    async def with_timeout(request, send):
+        return await asyncio.wait_for(send(request), 30)
+
+    async with site_of(world, "aiohttp") as site:
+        middlewares, headers = [middleware(site.services), with_timeout], {"Gossip-Key": "a"}
+        async with aiohttp.ClientSession(middlewares=middlewares, headers=headers) as session:
+            for runs in 1, 2:
+                async with session.post("http://web/sleep/2") as response:
+                    assert (response.status, len(site.seen)) == (200, runs)
+                world.crash(site.hosts[site.seen[-1]])
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from gossip._app.ownership.members import Members
 from gossip._app.ownership.view import seed_of
 from gossip._app.rate_limit import feature as rate_limits
 from gossip._app.rate_limit.takes import Takes
-from tests.app.limit_history import History, faults, settled
+from tests.app.limit_history import History, faults, settled, stay
 from tests.app.pool import SEEDS, Pool, assert_caught, on, story_test
 
 
@@ -56,6 +56,26 @@ async def test_each_side_of_a_partition_spends_what_it_believes_is_left(world):
     await settled(pool)
     [newcomer] = await pool.add()
     assert (await on(newcomer, history.take(newcomer, 0))).retry_after > 3000
+
+
+@story_test(exactly=4)
+async def test_counts_survive_a_reload_before_a_lost_machine_is_marked_as_failed(world):
+    history = History(1, 3600, 30, pause=0)
+    pool = Pool(world, history.declare)
+    lost, *old = await pool.add(3)
+    await world.run(stay, "seed", old[0].name)
+    await settled(pool)
+    pool.kill(lost, power_cut=True)
+    await asyncio.gather(on(old[0], history.exhaust(old[0])), asyncio.sleep(3.5))
+    await pool.stop(old[0])
+    stopped = asyncio.ensure_future(pool.stop(old[1]))
+    await asyncio.sleep(1)
+    [new, _] = await pool.add(2, seeds=["seed"])
+    await stopped
+    await settled(pool)
+    await on(new, history.exhaust(new))
+    history.check_never_more()
+    assert len(history.admitted) == history.keys
 
 
 def crashes(world):

@@ -8,7 +8,6 @@ build/bench/figures.json.
 from __future__ import annotations
 
 import json
-import os
 import shutil
 import sys
 import time
@@ -24,14 +23,10 @@ ROOT = Path(__file__).resolve().parents[1]
 if not any((ROOT / "gossip").glob("_core*.so")):  # see tests/conftest.py
     sys.path[:] = [each for each in sys.path if Path(each or ".").resolve() != ROOT]
 sys.path.append(str(ROOT))  # for `tests.support`
-import gossip._core  # noqa: E402
-
-# Child processes see the same package, and `bench` behind it.
-PACKAGE = Path(gossip._core.__file__).resolve().parent
-os.environ["PYTHONPATH"] = f"{PACKAGE.parent}{os.pathsep}{ROOT}"
-
-from bench.support import counts, lab, packets, tables  # noqa: E402
+from bench.support import children, counts, lab, packets, tables  # noqa: E402
 from bench.support.figures import DECLARED, Figures  # noqa: E402
+
+children.set_import_path()
 
 ROUNDS, TURNS = 5, 21
 DISTURBED = 1.2  # the reference loop's time over its best, from which a core counts as shared
@@ -309,5 +304,6 @@ def notes(absent: list[str]) -> list[str]:
     if any(each.figure.is_count for each in _figures.missed()):
         lines.append(f"If the change of a count is intended, run `{counts.RENEW}`.")
     if _figures.missed():
-        lines.append(f"Measured {PACKAGE}. The gates need an optimised build and an idle machine.")
+        lines.append(f"Measured {children.PACKAGE}.")
+        lines.append("The gates need an optimised build and an idle machine.")
     return lines

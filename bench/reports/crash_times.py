@@ -19,7 +19,7 @@ from random import uniform
 from statistics import median
 
 import gossip
-from bench.support import manual
+from bench.support import children, manual
 
 SIZES = 3, 10
 PATIENCE_SECONDS = 60
@@ -84,6 +84,7 @@ def main() -> None:
     parser.add_argument("--write", action="store_true", help="put the table into the manual")
     parser.add_argument("--member", nargs="+", help=argparse.SUPPRESS)
     given = parser.parse_args()
+    children.set_import_path()
     logging.getLogger("gossip").setLevel(logging.ERROR)
     if given.member:
         asyncio.run(run_member(*given.member))

@@ -26,7 +26,7 @@ import uvloop
 
 import gossip
 from bench.peers import views_worker
-from bench.support import manual
+from bench.support import children, manual
 
 WORKERS, IN_FLIGHT, REST_SECONDS, PATIENCE_SECONDS = 4, 64, 4, 600
 ENTRIES, RATE = 100_000, 250
@@ -164,6 +164,7 @@ def main() -> None:
     parser.add_argument("--rate", type=int, default=RATE, help="requests a second")
     parser.add_argument("--write", action="store_true", help="put the table into the manual")
     given = parser.parse_args()
+    children.set_import_path()
     logging.getLogger("gossip").setLevel(logging.ERROR)
     kinds = {"without a node": False, f"with an app and {given.entries:,} entries": True}
     rows = [

@@ -26,6 +26,7 @@ from limits.strategies import FixedWindowRateLimiter
 import gossip.blocking
 import gossip.contrib.limits
 from bench.reports.topic_times import redis_server
+from bench.support import children
 
 SIZES = {"busy key": 10**9, "refused key": 1, "new key": 5}
 ROUNDS, CALLS = 10, 200
@@ -84,6 +85,7 @@ def main() -> None:
     logging.getLogger("gossip").setLevel(logging.ERROR)
     if sys.argv[1:]:
         return serve(sys.argv[1])
+    children.set_import_path()
     with takers() as takes:
         for kind in SIZES:
             rounds = [

@@ -15,7 +15,7 @@ from statistics import median
 from bench.gates.bench_throughput import MEMBERS, WINDOW
 from bench.gates.bench_udp import LOAD, populated
 from bench.reports import performance_page
-from bench.support import lab, manual
+from bench.support import children, lab, manual
 from bench.support.figures import rounded
 
 OURS = "gossip-core"
@@ -65,6 +65,7 @@ def main() -> None:
     parser.add_argument("--turns", type=int, default=21, help="each takes about a second")
     parser.add_argument("--write", action="store_true", help="write the manual's table and chart")
     given = parser.parse_args()
+    children.set_import_path()
     turns = measure(given.turns)
     ours = median(turn[OURS] for turn in turns)
     ratios = {name: median(turn[name] / turn[OURS] for turn in turns) for name in turns[0]}

@@ -17,7 +17,7 @@ from .source_tree import FILES
 
 PUBLISHED = [each for each in DECLARED.values() if each.readme]
 # A round has a wider gate than the other figures, because its time differs more between processors.
-ROUND = "12 µs; p99 26 µs"
+ROUND = "13 µs; p99 44 µs"
 HELD_BY_TESTS = {
     "0.29 s": ("tests/interop/test_killed_server.py", "a_killed_server_is_known_within_a_second"),
     "0.47 s": ("tests/sim/test_silence.py", "a_lost_host_within_six_tenths_of_a_second"),

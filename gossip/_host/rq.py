@@ -26,8 +26,10 @@ def watch_rq() -> None:
 
 def _forked_worker() -> Any:
     """RQ's worker, if it has forked this process. A helper thread may be starting the node."""
-    for top in sys._current_frames().values():
-        for frame, _ in traceback.walk_stack(top):
+    # A variable that held this function's own frame would form a reference cycle, and so keep the
+    # variables of all callers alive.
+    for stack in map(traceback.walk_stack, sys._current_frames().values()):
+        for frame, _ in stack:
             if frame.f_code.co_name == "main_work_horse":
                 return frame.f_locals.get("self")
     return None

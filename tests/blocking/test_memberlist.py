@@ -9,10 +9,13 @@ import asyncio
 import contextlib
 import gc
 import socket
+import sys
 import threading
+import weakref
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from queue import SimpleQueue
+from types import ModuleType
 from typing import Any, TypeVar
 
 import pytest
@@ -292,6 +295,20 @@ def test_a_finalizer_may_close_a_node_and_use_it() -> None:
 
     Owner()
     assert gossip_threads() == []
+
+
+def test_a_start_keeps_no_variable_of_its_caller_if_rq_is_imported(monkeypatch):
+    def start_and_close():
+        variable = threading.Event()
+        node("a").start().close()
+        return weakref.ref(variable)
+
+    monkeypatch.setitem(sys.modules, "rq", ModuleType("rq"))
+    gc.disable()
+    try:
+        assert start_and_close()() is None
+    finally:
+        gc.enable()
 
 
 # Where it may not be called.

@@ -151,7 +151,9 @@ async def test_another_key_and_another_name_at_the_address() -> None:
         await kill(*others)
         await the.start("there-1", key_in(the.folder / "other"))
         await the.start("there-2", key, name="db-5")
-        await doctor_finds(one, "10.77.2.1: that node uses a different encryption key: give both")
+        await doctor_finds(
+            one, "10.77.2.1: a failed member had .*different encryption key.*its key"
+        )
         await why_finds(one, "there-1", "different encryption key.*the same key")
         await why_finds(one, "there-2", "db-5 is at its address now.*gossip force-leave there-2")
 

@@ -126,7 +126,15 @@ async def soak(seconds: float) -> None:
         never_read.close()
 
 
+def grow_interned_strings() -> None:
+    """CPython enlarges its table of interned strings once, by 500 KB, when enough of them have been
+    added and removed. Without this, that happens after about 1,000 rounds and looks like a leak."""
+    for number in range(100_000):
+        sys.intern(f"string-{number}")
+
+
 def main() -> None:
+    grow_interned_strings()
     logging.getLogger("gossip").setLevel(logging.CRITICAL)
     before = held()["descriptors"]
     asyncio.run(soak(float(sys.argv[1])))

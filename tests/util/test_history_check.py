@@ -39,6 +39,12 @@ def test_only_without_raft_a_crash_may_lose_the_writes_just_before_it() -> None:
     assert wrong_end(calls, crashes, end(x=1), raft=True)
 
 
+def test_a_write_may_be_lost_if_the_client_read_its_answer_only_after_the_crash() -> None:
+    calls = [call("write", 1, 1.0), call("write", 2, 5.0)]
+    assert not wrong_end(calls, {"a": [4.95]}, end(x=1), raft=False)
+    assert wrong_end(calls, {"a": [4.85]}, end(x=1), raft=False)  # sent after the crash
+
+
 def test_no_answer_is_old_with_raft_and_none_is_empty() -> None:
     assert wrong_answers([call("write", 2, 1.0), call("read", 1, 2.0)], raft=True)
     assert wrong_answers([call("find", 0, 1.0)], raft=False)

@@ -43,7 +43,7 @@ def wrong_end(
             call.value
             for call in some
             if call.status == 200
-            and (raft or did == "register" or not _crashed(crashes.get(at, ()), call.ended))
+            and (raft or did == "register" or not _crashed(crashes.get(at, ()), call))
         ]
         least = max(safe, default=0)
         allowed = {call.value for call in some if call.status in (0, 200) and call.value >= least}
@@ -58,9 +58,10 @@ def wrong_end(
     return wrong
 
 
-def _crashed(times: Iterable[float], acknowledged: float) -> bool:
-    """Whether the agent crashed so soon after."""
-    return any(0 <= time - acknowledged < SPREAD_SECONDS for time in times)
+def _crashed(times: Iterable[float], call: Call) -> bool:
+    """Whether the agent crashed so soon after its answer. The client may read that answer only
+    after the crash."""
+    return any(call.sent <= time < call.ended + SPREAD_SECONDS for time in times)
 
 
 def wrong_answers(calls: Sequence[Call], raft: bool) -> list[str]:

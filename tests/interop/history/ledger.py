@@ -61,9 +61,18 @@ def refusal(client: Client, key: str) -> Any:
     return poll(answer)
 
 
-def voters(client: Client, count: str) -> None:
-    """Waits until the group has this many voters that the agent knows."""
-    poll(lambda: client.ask("GET", "status/peers")[1].count(b":") == int(count))
+def voters(client: Client, former_id: str) -> Any:
+    """Waits until the group has three voters, none with this ID. Returns their IDs by name."""
+
+    def answer() -> dict[str, str] | None:
+        status, data = client.ask("GET", "operator/raft/configuration")
+        servers = json.loads(data)["Servers"] if status == 200 else []
+        names = {each["ID"]: each["Node"] for each in servers if each["Voter"] and each["Address"]}
+        if len(names) != 3 or former_id in names:
+            return None
+        return {name: voter_id for voter_id, name in names.items()}
+
+    return poll(answer)
 
 
 if __name__ == "__main__":

@@ -86,7 +86,7 @@ async def recovered(run: Run, survivor: Agent) -> None:
     for token in "LockIndex", "ModifyIndex":
         fences = before[token] + missed[token] + after[token]
         assert all(a < b < 2**31 for a, b in pairwise(fences)), (token, fences)
-    await ledger(survivor, "voters", 3)
+    await ledger(survivor, "voters", "")
     for each in survivor, *lost:
         has = await ledger(each, "stored", after["keys"][-1])
         assert {*before["keys"], *had} <= {*has}, each.name

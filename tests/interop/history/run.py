@@ -75,9 +75,9 @@ class Agent:
 
     async def end(self, how: signal.Signals) -> None:
         assert self.process is not None
+        self.process.send_signal(how)
         if how == signal.SIGKILL:
             self.run.crashes[self.name].append(time.monotonic())
-        self.process.send_signal(how)
         await asyncio.wait_for(self.process.wait(), WITHIN)
 
     async def answers(self) -> None:
@@ -200,6 +200,7 @@ async def started_full(run: Run, agent: Agent) -> None:
 
 async def wiped(run: Run, agent: Agent) -> None:
     """A new machine takes its name and address."""
+    former_id = (await ledger(agent, "voters", ""))[agent.name] if run.raft else ""
     await agent.end(signal.SIGKILL)
     for folder in filter(Path.is_dir, agent.folder.iterdir()):
         shutil.rmtree(folder)
@@ -207,9 +208,8 @@ async def wiped(run: Run, agent: Agent) -> None:
     calls[:] = [replace(call, status=0) if call.did == "register" else call for call in calls]
     await agent.start()
     await agent.answers()
-    if run.raft:  # at first it repeats the others' list, in which the old engine has its name
-        await ledger(agent, "voters", 2)
-        await ledger(agent, "voters", 3)
+    if run.raft:  # the old engine has the same name, and keeps its vote until the new one has one
+        assert agent.name in await ledger(agent, "voters", former_id)
 
 
 async def engine_killed(run: Run, agent: Agent) -> None:

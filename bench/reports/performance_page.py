@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.support import counts, tables
-from bench.support.figures import Figures, Result
+from bench.support.figures import Figures, Result, rounded
 
 ROOT = Path(__file__).resolve().parents[2]
 FIGURES = ROOT / "build" / "bench" / "figures.json"
@@ -52,7 +52,7 @@ def bars(name: str, title: str, unit: str, values: Mapping[str, float]) -> str:
         lines += [
             f'<text x="{LABELS - 8}" y="{top + 14}" text-anchor="end">{label}</text>',
             f'<rect x="{LABELS}" y="{top}" width="{length:.1f}" height="18" fill="#3b6ea5"/>',
-            f'<text x="{LABELS + length + 6:.1f}" y="{top + 14}">{value:,.3g} {unit}</text>',
+            f'<text x="{LABELS + length + 6:.1f}" y="{top + 14}">{rounded(value)} {unit}</text>',
         ]
     PICTURES.mkdir(parents=True, exist_ok=True)
     (PICTURES / f"{name}.svg").write_text("\n".join([*lines, "</svg>", ""]))

@@ -42,7 +42,11 @@ compgen -G 'dist/*-abi3-*.whl' > /dev/null || exit 0
 
 first=
 for python in ${PYTHONS:-$(compgen -c python3. | grep -x 'python3\.1[1-9]' | sort -u)}; do
-    name=native-$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])') || continue
+    if ! name=native-$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])'); then
+        echo "--- not tried: $python does not start" >&2
+        [ -z "${PYTHONS:-}" ] || exit 1
+        continue    # pyenv puts commands on the path for versions that are not selected
+    fi
     "$python" -m venv "$here/$name"
     "$here/$name/bin/pip" install --quiet dist/*-abi3-manylinux*_"$machine".whl "${packages[@]}"
     try "$name" "$here/$name/bin/python"

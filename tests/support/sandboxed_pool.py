@@ -40,6 +40,7 @@ _SET = {
 _GET = {socket.SOL_SOCKET: "SO_RCVBUF SO_MEMINFO", socket.IPPROTO_TCP: "TCP_INFO"}
 _OPTIONS = vars(socket) | {
     "SO_MEMINFO": 55,
+    "TCP_NOTSENT_LOWAT": 25,
     "TCP_THIN_LINEAR_TIMEOUTS": 16,
     "IP_RECVERR": 11,
     "IPV6_RECVERR": 25,

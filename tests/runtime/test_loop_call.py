@@ -15,6 +15,7 @@ from gossip._io import loop_call
 from gossip._io.loop_call import LoopCall
 from gossip.errors import ClosedError
 from tests.support.nodes import SECONDS_MAX
+from tests.support.processes import need
 
 
 class IdleLoop(asyncio.SelectorEventLoop):
@@ -165,6 +166,8 @@ print(*(type(each.exception).__name__ for each in greenlets))
 @pytest.mark.slow
 @pytest.mark.parametrize("program", [TASKS, GREENLETS], ids=["tasks", "greenlets"])
 def test_the_waiters_that_survive_a_fork_end_in_the_child(program):
+    if program is GREENLETS:
+        need("gevent")
     command = sys.executable, "-c", program
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert done.stdout.split() == ["ClosedError"] * 3, done.stderr

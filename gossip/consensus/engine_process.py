@@ -12,7 +12,7 @@ from typing import Any
 
 from gossip import BindError, ClosedError
 from gossip._io.log_guard import guarded_logger
-from gossip._io.tasks import cancel_and_wait, spawn
+from gossip._io.tasks import cancel_and_wait, shield, spawn
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._util.text import printable
 from gossip.consensus import shared_folder
@@ -193,7 +193,7 @@ class Engine:
     async def _wait_for_exit(self) -> None:
         """Waits until the engine has died."""
         assert self._client is not None
-        await asyncio.shield(self._client.ended)  # `close` cancels this task, then sends a request
+        await shield(self._client.ended)  # `close` cancels this task, then sends a request
         self._ready.clear()
         self._on_died()
         _log.error("%s: the engine died: %s", self._name, await self._exit_reason())

@@ -16,6 +16,7 @@ from typing import Any, Protocol, Self, TypeVar
 
 from gossip import ArgumentError, ClosedError, GossipError, StateError, TimeoutExpired
 from gossip._io.log_guard import guarded_logger
+from gossip._io.tasks import shield
 from gossip._io.timeouts import stall_tolerant_timeout
 from gossip._util.text import printable
 from gossip.consensus.engine_requests import Requests, SessionEnded
@@ -64,7 +65,7 @@ class Leads:
         session, ticket = await self.sessions.get(), next(self.tickets)
         queued = self.background(self._enqueue(name, session, ticket))
         try:
-            fence = await asyncio.shield(queued)
+            fence = await shield(queued)
             while not fence:
                 fence = (await self._poll_turn(name, session, ticket))["fence"]
             return session, ticket, fence

@@ -16,6 +16,7 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
+from gossip._io.tasks import shield
 from gossip._tls.service_contexts import Identity, peer_service
 from gossip._tls.spiffe import ServiceName, service_name_error
 from gossip._tls.transport import TLSTransport
@@ -209,7 +210,7 @@ def send_verdict(tls: TLSTransport, verdict: bytes) -> None:
 async def close_and_wait(tls: TLSTransport) -> None:
     """Closes a connection, and waits until its data is flushed."""
     tls.close()
-    await asyncio.shield(tls.lost)
+    await shield(tls.lost)
 
 
 def verify_server(certificate: object, target: ServiceName) -> None:

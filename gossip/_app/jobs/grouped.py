@@ -24,7 +24,7 @@ from gossip._app.jobs.slots import Ranges, Slots
 from gossip._app.jobs.spec import Group
 from gossip._app.values.codec import Codec
 from gossip._host.cancellation import was_cancelled
-from gossip._io.tasks import spawn
+from gossip._io.tasks import shield, spawn
 from gossip.errors import ArgumentError, ClosedError, GossipError, RequestError, WrongTypeError
 
 _RANGES = Codec(Ranges, "the slots of a job")
@@ -66,7 +66,7 @@ class GroupedJobs(Feature[JobRunner]):
 
     async def after_drain(self) -> None:
         if self._closing is not None:  # it may take seconds to pass the Raft vote on
-            await asyncio.shield(self._closing)
+            await shield(self._closing)
 
     def close(self) -> None:
         if self._must_close and (self._closing is None or was_cancelled(self._closing)):

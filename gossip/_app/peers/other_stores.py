@@ -8,7 +8,7 @@ from contextlib import suppress
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.messages import Peer
-from gossip._io.tasks import hold
+from gossip._io.tasks import hold, shield
 from gossip._util.text import printable
 from gossip.errors import ClosedError, ConfigError, RequestError, TimeoutExpired
 
@@ -86,7 +86,7 @@ class OtherStores:
         from gossip._store.rows import StoreError
 
         assert self._app.store is not None
-        token = await asyncio.shield(written)
+        token = await shield(written)
         with suppress(StoreError, RequestError, TimeoutExpired):  # each is reported elsewhere
             if token is None or await self._token.request(peer, _TOKEN_SECONDS, token):
                 return

@@ -13,7 +13,7 @@ from typing import Any, TypeAlias, TypeVar
 
 import gossip
 from gossip._admin.snapshot_archive import Meta, Origin, SnapshotTooLarge, pack, verify
-from gossip._io.tasks import hold
+from gossip._io.tasks import hold, shield
 from gossip._util.text import printable
 from gossip.catalog.external_nodes import EXTERNAL
 from gossip.catalog.kv import KEY, decode_entry
@@ -116,7 +116,7 @@ async def _restore(pool: HandlerContext, request: Request) -> Reply:
     task = hold(pool.restores, asyncio.create_task(_check_and_write(pool, request)))
     # Retrieve the error, so that asyncio does not log it again after `write` has.
     task.add_done_callback(lambda _: task.cancelled() or task.exception())
-    return await asyncio.shield(task)
+    return await shield(task)
 
 
 async def _check_and_write(pool: HandlerContext, request: Request) -> Reply:

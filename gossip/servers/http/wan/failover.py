@@ -7,7 +7,7 @@ from time import monotonic
 from typing import Any, NamedTuple
 
 import gossip
-from gossip._io.tasks import cancel_and_wait, spawn
+from gossip._io.tasks import cancel_and_wait, shield, spawn
 from gossip.catalog import Health
 from gossip.catalog.failover import FailoverSetting
 from gossip.servers.http.params import HTTPError
@@ -71,7 +71,7 @@ class Failover:
         # their next attempts do not wait for a silent datacenter again.
         if path not in self._requests:
             self._requests[path] = spawn(self._request(path))
-        return await asyncio.shield(self._requests[path])
+        return await shield(self._requests[path])
 
     async def close(self) -> None:
         """Ends the requests in flight."""

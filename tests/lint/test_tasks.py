@@ -21,3 +21,9 @@ AWAITED = re.compile(
 def test_no_background_task_is_started_bare() -> None:
     files = ((path, text) for path, text in package() if not AWAITED.fullmatch(path))
     assert_none(fault for item in files for fault in rules.matches(BARE, *item))
+
+
+def test_only_the_wrapper_and_virtual_time_use_the_shield_of_asyncio() -> None:
+    shield = re.compile(r"asyncio\.shield(?!`)")
+    users = {path for path, text in package() if shield.search(text)}
+    assert users == {"gossip/_io/tasks.py", "gossip/_virtual/stdlib_patches.py"}

@@ -1,14 +1,10 @@
 """`shield` works the same on each version of Python."""
 
 import asyncio
-import re
-from pathlib import Path
 
 import pytest
 
 from gossip._io.tasks import shield
-
-SOURCE = Path(__file__).parents[2] / "gossip"
 
 
 def test_an_error_that_a_second_waiter_handles_is_not_logged():
@@ -26,9 +22,3 @@ def test_an_error_that_a_second_waiter_handles_is_not_logged():
     logged = []
     asyncio.run(main())
     assert logged == []
-
-
-def test_only_the_wrapper_and_virtual_time_use_the_shield_of_asyncio():
-    uses = re.compile(r"asyncio\.shield(?!`)").search
-    users = {path.name for path in SOURCE.rglob("*.py") if uses(path.read_text())}
-    assert users == {"tasks.py", "stdlib_patches.py"}

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import socket
 import time
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, ExitStack
 from typing import Any
 
 import pytest
@@ -130,14 +131,15 @@ async def test_messages_go_by_packet_by_stream_and_by_gossip() -> None:
 
 
 async def test_a_reliable_message_that_is_not_read_is_an_error() -> None:
-    def refuse(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        writer.close()
-
-    async with node("a") as a:
-        events = a.events()
-        async with await asyncio.start_server(refuse, "127.0.0.1", 0) as server:
+    # Not `start_server`: it leaks a connection that the node opens while the server closes.
+    loop = asyncio.get_running_loop()
+    with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as stack:
+        loop.add_reader(listener, lambda: listener.accept()[0].close())
+        stack.callback(loop.remove_reader, listener)
+        async with node("a") as a:
+            events = a.events()
             with stranger() as bare:
-                bare.sendto(alive("p", *server.sockets[0].getsockname()), a.address)
+                bare.sendto(alive("p", *listener.getsockname()), a.address)
                 await next_of(events, gossip.MemberJoined, member="p")
             with pytest.raises(gossip.RequestError):
                 await a.send("p", os.urandom(10_000_000), reliable=True)

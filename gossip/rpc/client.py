@@ -286,6 +286,9 @@ class Client(Closing):
     async def events(self, *wanted: str) -> Stream[StreamEvent]:
         """Returns a stream of events from now on.
 
+        A `serf agent` responds just before it subscribes. To be sure of an event that you cause
+        next, make another request first, such as `stats()`.
+
         Args:
             *wanted: `member-join`, `member-leave`, `member-failed`, `member-update`, `member-reap`,
                 `user`, `query`, or a single event as `user:deploy`; none means all.

@@ -140,6 +140,7 @@ async def test_our_commands_operate_a_real_agent() -> None:
         async with Client(agent.rpc) as client:
             assert await client.version() is None
             events = await client.events("user:mine")
+            await client.stats()  # Serf subscribes after its response, before the next request
             node.send_event("mine", b"", coalesce=False)
             assert (await anext(events)).name == "mine"
         assert await ours("leave") == "go-1 has left; its agent ends\n"

@@ -26,6 +26,8 @@ BINARIES = [
     PEERS / "bin" / name for name in ("memberlist-peer", "serf", "serf-debian", "libfaketime.so.1")
 ]
 PROCESSES_AT_ONCE = 30
+# A test fails this long after its estimate. One that hangs would hold back all later results.
+EXTRA_SECONDS = 900
 
 collect_ignore = ["peers"]  # has the tests of downloaded libraries
 
@@ -120,13 +122,14 @@ class SideBySide:
         self._runner.close()
 
     async def _run(self, item: pytest.Function) -> None:
-        processes = _cell(item).processes
-        await self._slots.take(processes)
+        cell = _cell(item)
+        await self._slots.take(cell.processes)
         try:
             parameters = item.callspec.params if hasattr(item, "callspec") else {}
-            await item.obj(**parameters)
+            async with asyncio.timeout(cell.seconds + EXTRA_SECONDS):
+                await item.obj(**parameters)
         finally:
-            self._slots.give_back(processes)
+            self._slots.give_back(cell.processes)
 
 
 _RUNNING = pytest.StashKey[SideBySide]()

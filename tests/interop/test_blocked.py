@@ -15,6 +15,7 @@ from bench.reports.false_positives import BINARY
 PING, ASK, SUSPECT = 0, 1, 3
 
 
+@pytest.mark.timed  # counts what Go sends within 100 ms
 @pytest.mark.cell(1, seconds=13)
 async def test_a_blocked_member_ends_its_rounds_and_asks_others_before_it_suspects() -> None:
     process = await asyncio.create_subprocess_exec(

@@ -15,7 +15,7 @@ import gossip
 from tests.support.release_pickles import labelled, public_dataclasses
 
 FOLDER = Path(__file__).parents[1] / "vectors/pickles"
-RELEASES = "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"
+RELEASES = "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"
 
 
 def stored(release):

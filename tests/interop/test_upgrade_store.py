@@ -14,6 +14,7 @@ from tests.interop.lab.releases import (
     COMPLAINTS,
     EIGHTH,
     FIFTH,
+    NINTH,
     SEVENTH,
     SIXTH,
     START_SECONDS,
@@ -29,7 +30,7 @@ LIMIT = 10
 pytestmark = [
     pytest.mark.cell(processes=3, seconds=20),
     pytest.mark.parametrize("engine", ["folder", "postgresql"]),
-    pytest.mark.parametrize("release", [FIFTH, SIXTH, SEVENTH, EIGHTH]),
+    pytest.mark.parametrize("release", [FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH]),
 ]
 
 

@@ -14,9 +14,8 @@ from operator import is_
 from types import GenericAlias, ModuleType
 from typing import Any, NamedTuple, get_args, get_origin
 
-from gossip._app import limits
 from gossip._app.values.annotations import Late, evaluate, own_annotations, substitute, unwrap
-from gossip._app.values.codec import Codec
+from gossip._app.values.entry_codec import EntryCodec
 from gossip.errors import WrongTypeError
 
 _log = logging.getLogger("gossip")
@@ -26,7 +25,7 @@ class EntryType(NamedTuple):
     """The codec for `(key, value)` pairs, and how sure its type is: 2 if it was stated, 1 if an
     annotation was found, else 0. Functions that share a dict use the highest."""
 
-    codec: Codec
+    codec: EntryCodec
     rank: int
 
 
@@ -37,9 +36,8 @@ def entry_type(
     the function's module defines or imports by name."""
     what = f"the handover of {function.__name__}"
 
-    def codec(*types: object) -> Codec:
-        pair = GenericAlias(tuple, types)
-        return Codec(pair, what, most=limits.ENTRY_BYTES_MAX, private=True)
+    def codec(*types: object) -> EntryCodec:
+        return EntryCodec(GenericAlias(tuple, types), what)
 
     if stated is not None:
         if entries is None or (types := _item_types(stated)) is None:

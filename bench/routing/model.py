@@ -20,10 +20,12 @@ from typing import NamedTuple
 from bench.routing.model_rows import ROWS, Row
 from gossip._io.randomness import rng
 from gossip.catalog.routing.endpoints import Endpoint, Endpoints
+from gossip.catalog.routing.streams import expected_progress
 from gossip.catalog.routing.targets import Target
 from gossip.members import Address
 
 _STATUS_OF_FAULT = {"503": 503, "404": 404, "200": 200, "break": 200}
+_HOT_KEY = b"hot"
 
 
 class Result(NamedTuple):
@@ -71,7 +73,7 @@ class _Run:
             caller.begin(endpoint, request, -5.005)
             caller.record_headers(endpoint, request, -5)
             get_progress = partial(self._heartbeats, self._draw.random())
-            caller.record_open_body(endpoint, request, -5, get_progress)
+            caller.record_open_body(endpoint, request, -5, get_progress, expected=0)
 
     def _heartbeats(self, phase: float) -> int:
         return int(self._now / self._row.heartbeat + phase)
@@ -100,6 +102,8 @@ class _Run:
         rate = row.load * row.instances * row.slots / slot_seconds
         self._after(self._draw.expovariate(rate), self._arrive)
         key = b"%d" % self._draw.randrange(row.keys) if row.keys else None
+        if row.hot_key and self._draw.random() < row.hot_key:
+            key = _HOT_KEY
         response, instance = self._send(self._draw.randrange(row.callers), self._work, key)
         if self._now > self._fault_at:
             self._delays.append(response.delay)
@@ -110,7 +114,7 @@ class _Run:
         return self._row.fault if instance < self._row.sick and self._now > self._fault_at else ""
 
     def _has_moved(self, key: bytes | None, instance: int) -> bool:
-        if key is None:
+        if key in (None, _HOT_KEY):
             return False
         owner = self._unloaded.choose(0, (), key).target.address.port
         return instance != owner and not self._fault_of(owner)
@@ -152,8 +156,9 @@ class _Run:
             seconds = min(response.seconds, 0.005 * self._draw.lognormvariate(0, 0.7))
             arguments = endpoint, request, self._now + seconds
             get_progress = partial(self._tokens, self._now + response.delay)
+            expected = expected_progress(row.method, has_length=row.has_length)
             self._after(seconds, caller.record_headers, *arguments)
-            self._after(seconds, caller.record_open_body, *arguments, get_progress)
+            self._after(seconds, caller.record_open_body, *arguments, get_progress, expected)
             record_end = caller.record_error if fault == "break" else caller.record_end
         else:
             record_end = caller.record_response

@@ -17,10 +17,13 @@ class Row(NamedTuple):
     sigma: float = 0  # of log-normal work; 0 for a gamma distribution
     status: int = 200  # of a request whose work was done
     stream: bool = False  # the headers come before the work
+    method: str = "GET"
+    has_length: bool = False  # a stream has a `Content-Length`
     tokens: bool = False  # a stream has data while it is worked on, instead of at its end
     idle_streams: int = 0  # that each caller has opened before the last instance came
     heartbeat: float = inf  # the seconds between the data of an idle stream
     keys: int = 0  # the number of different keys; 0 for requests without one
+    hot_key: float = 0  # the share of the requests that have one key, which may move
     limited_keys: int = 0  # further keys, each with six 429s every 4 s
     polls: int = 0  # long polls that each caller keeps open
     weights: tuple[int, ...] = ()
@@ -40,6 +43,8 @@ class Row(NamedTuple):
 
 _gateway = partial(Row, instances=3, callers=1)
 _model = partial(_gateway, slots=8, work=10, sigma=0.8, seconds=4000)
+_completions = partial(_gateway, slots=4, work=4, stream=True, tokens=True, method="POST")
+_stalled = partial(_gateway, slots=8, work=0.1, load=0.04, seconds=33, stream=True, fault="hang")
 
 ROWS = {
     "no fault": Row(),
@@ -107,4 +112,8 @@ ROWS = {
     "keys, one gets 429": _gateway(instances=4, load=0.06, keys=40, limited_keys=1),
     "keys, three get 429": _gateway(instances=4, load=0.06, keys=40, limited_keys=3),
     "keys, 503": _gateway(load=0.1, keys=1000, fault="503"),
+    "POSTs stall after the headers": _stalled(method="POST"),
+    "keys, POSTs stall after the headers": _stalled(method="POST", keys=1000),
+    "keys, downloads stall": _stalled(has_length=True, keys=1000),
+    "model, hot key, 50 % are short": _completions(load=1.2, cached=0.5, seconds=600, hot_key=0.7),
 }

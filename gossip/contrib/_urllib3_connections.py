@@ -25,6 +25,7 @@ class _Reader(io.RawIOBase):
     """The raw stream of one response. It tells the attempt how the body has ended."""
 
     ends_at_eof = True  # the body has neither a length nor chunks
+    _received = 0
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket, self._timeout, self._watch = sock, sock.gettimeout(), _watch()
@@ -41,10 +42,15 @@ class _Reader(io.RawIOBase):
     def fileno(self) -> int:
         return self._socket.fileno()
 
+    def tell(self) -> int:
+        return self._received
+
     def readinto(self, buffer: Any) -> int:
         sock = self._socket
         if current_watch.get() is self._watch:
-            return self._watch.call(sock, sock.recv_into, buffer, self._timeout)
+            size = self._watch.call(sock, sock.recv_into, buffer, self._timeout)
+            self._received += size
+            return size
         try:
             sock.settimeout(self._timeout)
             size = sock.recv_into(buffer)
@@ -55,6 +61,7 @@ class _Reader(io.RawIOBase):
         if not size and not self.ends_at_eof:
             self._watch.attempt.close_body(is_broken=True)
         self._watch.attempt.reads += 1
+        self._received += size
         return size
 
     def close(self) -> None:
@@ -73,6 +80,8 @@ class _Response(http.client.HTTPResponse):
     def begin(self) -> None:
         super().begin()
         self._reader.ends_at_eof = self.length is None and not self.chunked
+        if self.length is None and self.fp.tell() < self._reader.tell():
+            _watch().attempt.reads += 1  # the body's first data came with the headers
 
 
 class _Connection(HTTPConnection):

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from contextlib import suppress
 from functools import partial
 
 import pytest
@@ -81,6 +82,20 @@ async def test_stored_calls_read_their_rows_again_only_after_a_silent_failure(wo
     before = reads()
     await count(workers[0])
     assert (reads() - before >= len(KEYS)) == power_cut
+
+
+@gossip.sim.test(seeds=1)
+async def test_after_one_conflict_a_rejecting_firewall_no_longer_counts_as_a_crash(world):
+    a, b, c = await Pool(world, counter).add(3)
+    await asyncio.sleep(10)
+    world.block([a.host, b.host], [c.host], rejects=True)
+    await asyncio.sleep(60)
+    counts = []
+    for worker in [a, c] * 8:
+        await asyncio.sleep(6)
+        with suppress(gossip.RequestError):
+            counts += await count(worker, ["k"])
+    assert counts[:14] == [*range(1, 15)]
 
 
 @pytest.mark.slow

@@ -54,6 +54,10 @@ GOALS = {
     "keys, one gets 429": 1,
     "keys, three get 429": 1,
     "keys, 503": 2.5,
+    "POSTs stall after the headers": 4,
+    "keys, POSTs stall after the headers": 4,
+    "keys, downloads stall": 4,
+    "model, hot key, 50 % are short": 20,  # 14.6 if idle streams always count
 }
 
 QUICK = (
@@ -61,6 +65,7 @@ QUICK = (
     *("streams, 200 then breaks", "2 % wait 3 s, 3 instances", "30 % are 500, gateway"),
     *("only 404, 503", "only 404, ten times slower"),
     *("idle streams, heartbeats", "idle streams, keys", "keys, three get 429"),
+    *("POSTs stall after the headers", "keys, downloads stall"),
 )
 """One row for each part of the rule."""
 
@@ -69,8 +74,11 @@ def check(name, seeds):
     row = ROWS[name]
     ours, random = (measure(rule, row, seeds) for rule in (Endpoints, RandomChoice))
     before = BAD_IN_0_7.get(name, 0)
-    assert ours.bad_percent <= random.bad_percent
     assert ours.bad_percent <= GOALS.get(name, max(1.5 * before, before + 0.1))
+    if row.hot_key:  # its instance may have more than the mean load; the model has no cache
+        assert ours.p99_ms <= 2 * random.p99_ms
+        return
+    assert ours.bad_percent <= random.bad_percent
     if not row.fault:
         assert ours.p99_ms <= 1.2 * random.p99_ms
 

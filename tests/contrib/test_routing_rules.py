@@ -293,6 +293,40 @@ async def test_a_read_timeout_in_a_body_moves_no_key_and_is_no_problem(world, ki
         assert (len(seen), site.services.node.problems()) == (1, ())
 
 
+@each_client
+@pytest.mark.parametrize(
+    ("method", "path", "repeat", "moves"),
+    [
+        ("GET", "/download/9", "true", True),
+        ("POST", "/queue/9", "true", True),
+        ("POST", "/pause/9", "false", False),
+        ("GET", "/queue/9", "false", False),
+    ],
+)
+@gossip.sim.test(seeds=1)
+async def test_a_key_leaves_a_stalled_download_or_post(world, kind, method, path, repeat, moves):
+    async with site_of(world, kind, instances=2) as site:
+        seen, headers = set(), {"Gossip-Key": "a", "Gossip-Repeat": repeat}
+        for _ in range(3):
+            await site.send(method, path, timeout=2, headers=headers)
+            seen.update(site.seen)
+        assert (len(seen), site.counters()["errors"]) == ((2, 3) if moves else (1, 0))
+
+
+@pytest.mark.parametrize(("path", "instances"), [("/queue/40", 2), ("/pause/40", 1)])
+@gossip.sim.test(seeds=1)
+async def test_a_quiet_post_is_load_until_its_body_begins(world, path, instances):
+    async with site_of(world, "aiohttp", instances=3) as site, asyncio.TaskGroup() as tasks:
+        seen, headers = set(), {"Gossip-Key": "a"}
+        for _ in range(8):
+            for _ in range(3):
+                await site.send("GET", "/sleep/0.01")
+            tasks.create_task(site.client.request("POST", f"http://web{path}", headers=headers))
+            await asyncio.sleep(2)
+            seen.add(site.seen[-1])
+        assert len(seen) == instances
+
+
 @gossip.sim.test(seeds=1)
 async def test_an_instance_is_avoided_if_only_its_bodies_stall(world):
     async with site_of(world, "aiohttp", instances=3) as site:

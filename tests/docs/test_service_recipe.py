@@ -40,6 +40,7 @@ async def test_the_callers_and_another_service_reach_the_server(tmp_path):
     callers = [
         block("docs/recipes/call-another-service.md", "asyncio.run("),
         block("docs/recipes/call-another-service.md", "gossip.blocking.Node("),
+        block("docs/routing.md", "gossip.blocking.Node("),
     ]
     (tmp_path / "web.py").write_text(server)
     (tmp_path / "shop.py").write_text(shop)

@@ -19,7 +19,7 @@ from tests.interop.lab.addresses import Network
 from tests.support.raft_steps import errors_without_a_majority, limits_of_a_group, steps_of_a_group
 from tests.support.waiting import until
 
-sys.path.append(str(SITE))  # where gossip_raft is
+sys.path.insert(0, str(SITE))  # where gossip_raft is
 
 
 @asynccontextmanager

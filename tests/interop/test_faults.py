@@ -200,7 +200,7 @@ async def test_a_wrong_clock() -> None:
 @pytest.mark.cell(5, seconds=20)
 async def test_no_majority() -> None:
     async with lab() as the:
-        key, engine = key_in(the.folder / "key"), ("env", f"PYTHONPATH={PACKAGES}:{SITE}")
+        key, engine = key_in(the.folder / "key"), ("env", f"PYTHONPATH={SITE}:{PACKAGES}")
         one, other = [
             await the.start(at, key, f"--raft={the.folder / at}", "--raft-expect=2", before=engine)
             for at in ("here-1", "here-2")

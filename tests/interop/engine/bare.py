@@ -13,7 +13,7 @@ from typing import Any
 from gossip.consensus.engine_process import Engine
 from tests.interop.engine.pool import SITE, WITHIN
 
-sys.path.append(str(SITE))  # where gossip_raft is
+sys.path.insert(0, str(SITE))  # where gossip_raft is
 
 Peer = Mapping[str, object]
 

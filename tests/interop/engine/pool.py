@@ -58,7 +58,7 @@ class Member(Child):
         self.settings |= {"directory": str(directory), **settings}
 
     async def start(self) -> None:
-        path = f"PYTHONPATH={self.packages}:{self.site}"
+        path = f"PYTHONPATH={self.site}:{self.packages}"
         await self.begin(
             [*self.inside, "env", path, sys.executable, str(node.__file__)], self._started
         )

@@ -25,7 +25,7 @@ async def start(number: int, network: Network, folder: str, *, has_input: bool =
     if not has_input:
         instance.inside = ["sh", "-c", 'exec "$@" < /dev/null', "sh"]
     program = [sys.executable, controller.__file__, instance.name]
-    path = f"PYTHONPATH={PACKAGES}:{SITE}"
+    path = f"PYTHONPATH={SITE}:{PACKAGES}"
     await instance.spawn(["env", path, *program, f"{network.host(number)}:7946", folder, seed])
     return instance
 

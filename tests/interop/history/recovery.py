@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 async def python(agent: Agent, module: str, *arguments: object) -> str:
     """What a program prints in the network of an agent."""
-    command = "env", f"PYTHONPATH={PACKAGES}:{SITE}:{ROOT}", sys.executable, "-P", "-m", module
+    command = "env", f"PYTHONPATH={SITE}:{PACKAGES}:{ROOT}", sys.executable, "-P", "-m", module
     async with (
         asyncio.timeout(WITHIN),
         process(*agent.inside, *command, *map(str, arguments)) as running,

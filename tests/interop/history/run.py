@@ -54,7 +54,7 @@ class Agent:
 
     async def start(self, *before: str) -> None:
         """before: what its command begins with."""
-        environment = [f"PYTHONPATH={self.site}:{SITE}"]
+        environment = [f"PYTHONPATH={SITE}:{self.site}"]
         if self.clock:
             environment += [f"LD_PRELOAD={FAKETIME}", f"FAKETIME={self.clock:+d}"]
             environment += ["FAKETIME_DONT_FAKE_MONOTONIC=1"]

@@ -8,7 +8,7 @@ from tests.interop.engine.pool import PACKAGES, SITE, WITHIN
 from tests.interop.lab.process import Process
 from tests.support.http_client import ask
 
-GOSSIP = ["env", f"PYTHONPATH={PACKAGES}:{SITE}", sys.executable, "-m", "gossip"]
+GOSSIP = ["env", f"PYTHONPATH={SITE}:{PACKAGES}", sys.executable, "-m", "gossip"]
 
 
 class Agent(Process):

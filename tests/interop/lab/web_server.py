@@ -23,7 +23,7 @@ async def web_server(command, folder, host, *paths, inside=(), environment=()):
     `host` replaces HOST in the command, and the workers' nodes bind to it. The server can import
     the modules of tests/interop and of `paths`. `inside` is the command that enters its machine.
     """
-    paths = os.environ["PYTHONPATH"], Path(__file__).parents[1], *paths
+    paths = *paths, os.environ["PYTHONPATH"], Path(__file__).parents[1]
     variables = {
         "GOSSIP_BIND": host,
         "HOME": str(folder),

@@ -122,7 +122,7 @@ class Machine:
             "HOME": home,
             "LANG": "C.UTF-8",
             "PATH": f"{Path(sys.executable).parent}:/usr/local/bin:/usr/sbin:/usr/bin",
-            "PYTHONPATH": f"{PACKAGES}:{SITE}",
+            "PYTHONPATH": f"{SITE}:{PACKAGES}",
             "PYTHONUNBUFFERED": "1",
         }
 

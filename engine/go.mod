@@ -9,6 +9,7 @@ require (
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/tidwall/btree v1.8.2
 	go.etcd.io/bbolt v1.3.12
+	golang.org/x/sync v0.19.0
 )
 
 require (

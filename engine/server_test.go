@@ -18,7 +18,7 @@ func alone(t *testing.T, directory string) (*server, func()) {
 	here, there := net.Pipe()
 	go io.Copy(io.Discard, there)
 	ctx, end := context.WithCancel(context.Background())
-	a := &application{ctx: ctx, sessions: map[string]bool{}}
+	a := &application{system: realSystem{}, ctx: ctx, sessions: map[string]bool{}}
 	a.conn = newRPCConn(here, a.handle)
 	first := startRequest{Directory: directory, Name: "ctl", Host: "127.0.0.1", Expect: 1}
 	if _, err := a.start(first); err != nil {

@@ -12,12 +12,14 @@ import (
 )
 
 // How a server stops serving: briefly while it asks other servers about a recovery, and for good if
-// another group has replaced its own. A marker file keeps it stopped until an operator deletes that
-// file. Log and snapshots stay as they are.
+// another group has replaced its own, or if its data is not the group's. A marker file keeps it
+// stopped until an operator deletes that file. Log and snapshots stay as they are.
 
 const (
 	stopMarker = "stopped"
 	holdMax    = 3 * time.Second // for which requests wait while the server asks others
+
+	reasonInterruptedRestore = "it has the data of an interrupted restore, and the group has continued without that data"
 )
 
 type stopRecord struct {
@@ -73,8 +75,10 @@ func (s *server) stop(reason string) {
 
 func (s *server) refuseRequests(reason string) {
 	why := rpcErrorf("folder", "%s has stopped serving keys and locks: %s. To join that group, move "+
-		"the folder %s away and restart. To undo the stop, shut that group down, delete %s and restart",
-		s.name, reason, s.storage.path, filepath.Join(s.storage.path, stopMarker))
+		"the folder %s away and restart", s.name, reason, s.storage.path)
+	if reason != reasonInterruptedRestore {
+		why.Text += ". To undo the stop, shut that group down, delete " + filepath.Join(s.storage.path, stopMarker) + " and restart"
+	}
 	s.cancel(why)
 	s.log.Error(why.Text)
 }

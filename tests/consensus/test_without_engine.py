@@ -9,6 +9,7 @@ import gossip
 import gossip.consensus
 import gossip.consensus.blocking
 from gossip._serf.tags import encode_tags
+from gossip.consensus.membership import is_temporary
 from gossip.consensus.peer_discovery import CHANGES, Servers, peer_of, set_tag, tag_of
 
 
@@ -16,6 +17,27 @@ def test_a_group_without_an_engine_names_the_command_that_installs_it(monkeypatc
     monkeypatch.setitem(sys.modules, "gossip_raft", None)
     with pytest.raises(gossip.consensus.EngineError, match=r"pip install \./engine"):
         gossip.consensus.Group(gossip.Node("a", bind="127.0.0.1:0"), directory=tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("variable", "folder", "wanted"),
+    [
+        ("", "/tmp/app/raft", True),
+        ("/scratch/", "/scratch/raft", True),
+        ("/scratch", "/tmp/raft", True),
+        ("/scratch", "/scratchpad/raft", False),
+        ("", "/var/lib/raft", False),
+    ],
+)
+def test_a_folder_under_tmp_or_tmpdir_is_temporary(monkeypatch, variable, folder, wanted):
+    monkeypatch.setenv("TMPDIR", variable)
+    monkeypatch.chdir("/")
+    assert is_temporary(folder) == wanted
+
+
+def test_a_link_to_a_lasting_disk_is_not_temporary(tmp_path):
+    (tmp_path / "disk").symlink_to("/var/lib")
+    assert not is_temporary(tmp_path / "disk/raft")
 
 
 def test_gossip_alone_loads_nothing_of_it():

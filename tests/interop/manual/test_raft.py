@@ -62,6 +62,31 @@ async def test_all_voters_are_replaced_and_three_become_five():
         assert await six[0].run(f"{API}/kv/color?raw") == "blue"
 
 
+@pytest.mark.cell(2, seconds=20)
+async def test_a_restart_by_sigquit_keeps_the_sessions_and_a_stop_ends_them():
+    async with machines(ADDRESSES[0]) as [machine]:
+        options = "--raft-expect 1 --agent-grace 60"
+        agent = await start(machine, options)
+        await machine.until(f"{API}/session/create -X PUT", "ID")
+        for signal, sessions in ("QUIT", 1), ("TERM", 0):
+            # systemd signals the engine, too.
+            await machine.run(f"kill -{signal} $(ss -Hltnp sport 8300 | grep -oP 'pid=\\K\\d+')")
+            await agent.stop(signal)
+            assert "the engine died" not in agent.said()
+            agent = await start(machine, options)
+            await machine.until(f"{API}/kv/ready -X PUT", "true")
+            assert len(json.loads(await machine.run(f"{API}/session/list"))) == sessions
+
+
+@pytest.mark.cell(2, seconds=15)
+async def test_the_engine_listens_where_its_node_does():
+    async with machines(ADDRESSES[0]) as [machine]:
+        for host in "0.0.0.0", ADDRESSES[0]:  # behind a port mapping
+            agent = await start(machine, f"--bind {host} --advertise 10.0.0.99", seeds=())
+            assert f" {host}:8300 " in await machine.run("ss -ltn")
+            await agent.stop()
+
+
 @pytest.mark.cell(6, seconds=30)
 async def test_an_agent_with_server_false_votes_only_until_a_server_is_there():
     async with machines(*ADDRESSES[:3]) as (client, fallback, server):

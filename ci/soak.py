@@ -19,6 +19,7 @@ from typing import NamedTuple
 FAILURES = Path("build/ci/soak-failures.txt")
 BATCH_SECONDS = 60  # with less, the start of pytest would take much of the time
 PYTEST = "GOSSIP_FIRST_SEED={first} GOSSIP_TEST_SEEDS={seeds} pytest -q -o faulthandler_timeout=300"
+GO_TEST = "go test -C engine -timeout 0 -run ^TestSimulation"
 
 
 class Row(NamedTuple):
@@ -47,6 +48,7 @@ TESTS = [
     stories("store_promises", 2),
     stories("store_scans", 1, "overlapping"),
     Row("swarm", 3, "python -P -m gossip.sim swarm --first {first} --seeds {seeds} --jobs 2", 20),
+    Row("raft_sim", 6, f"{GO_TEST} -sim.first {{first}} -sim.seeds {{seeds}}", 32),
     Row("raft_random", 6, f"{PYTEST} tests/interop/test_raft_random.py", 1),
 ]
 

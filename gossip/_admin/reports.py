@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from gossip._util.jsonable import Jsonable, to_jsonable
+from gossip._util.pickle_compat import added_fields
 from gossip.evidence import Fact, Problem
 from gossip.members import UP, Address, Member
 
@@ -77,6 +78,7 @@ class Path(Jsonable):
     source: str = ""
 
 
+@added_fields({10: "raft"})
 @dataclass(frozen=True, slots=True)
 class Checkup(Jsonable):
     """An agent's diagnosis of its node and of its connectivity.
@@ -92,6 +94,7 @@ class Checkup(Jsonable):
             `keys` (the Raft group), `members` (some failed), `files` (too many are open),
             `clients` (HTTP is at its limit), `disk`, `key-file` and `cert` (its files),
             `over` (a resolved problem), and those of the workers of apps, also `blocked`.
+        raft: describes its Raft group if that is healthy; otherwise empty.
     """
 
     name: str
@@ -101,6 +104,7 @@ class Checkup(Jsonable):
     packet_size: int
     paths: tuple[Path, ...]
     problems: tuple[Problem, ...]
+    raft: str = ""
 
 
 def display_status(status: str, *, silent: bool, unstable: bool) -> str:

@@ -49,6 +49,7 @@ async def test_all_voters_are_replaced_and_three_become_five():
             assert await voters(new) == wanted
             report = await new.until(f"{DOCTOR} || true", r"\nok .* keys ")
             assert "missing" not in report
+            assert f"voters {', '.join(f'web-{n}' for n in wanted)}; 1 may fail" in report
             await old.run("rm -r raft")
 
         await asyncio.gather(*(start(each, "--raft-expect 5") for each in six[:2]))

@@ -42,7 +42,7 @@ class RememberedMembers:
     """The members that one node of an agent knew when a signal stopped the agent."""
 
     def __init__(self, context: Context, node: gossip.Node, file_name: str) -> None:
-        self._context, self._node = context, node
+        self._context, self._node, self._join = context, node, node._retry_join
         self._path = Path(context.config.data_dir or "").expanduser() / file_name
         self._is_on = context.given.get("rejoin_after_leave", True)
         self._is_on = self._is_on and not node.config.rejoin_after_leave  # the snapshot has them
@@ -51,20 +51,16 @@ class RememberedMembers:
 
     def are_missing(self) -> bool:
         """Whether there were members, and the node has not found its pool again."""
-        machines = self._node._retry_join.machines
-        if machines is None or machines.seed_answered:
+        join = self._join.facts()
+        if join.seed_answered:
             return False
-        remote = {name for name, at in self._missing.items() if not machines.is_here(at.host)}
+        remote = {name for name, at in self._missing.items() if not join.is_here(at.host)}
         names = remote or self._missing.keys()
         return bool(names) and not any(map(self._is_alive, names))
 
-    def is_cut_off(self) -> bool:
-        """Whether there were members on other machines, and the node has reached no such machine.
-        The missing members alone prove nothing: they may have been replaced."""
-        machines = self._node._retry_join.machines
-        if machines is None or machines.reached:
-            return False
-        return not all(machines.is_here(each.host) for each in self._missing.values())
+    def _set_missing(self, members: dict[str, gossip.Address]) -> None:
+        self._missing = members
+        self._join.former_hosts = frozenset(each.host for each in members.values())
 
     def _is_alive(self, name: str) -> bool:
         member = self._node.member(name)
@@ -77,7 +73,7 @@ class RememberedMembers:
             yield
             return
         if self._is_on:
-            self._missing = await on_disk(asyncio.get_running_loop(), self._read)
+            self._set_missing(await on_disk(asyncio.get_running_loop(), self._read))
         try:
             async with in_background(self._rejoin()):
                 yield
@@ -98,21 +94,21 @@ class RememberedMembers:
                     return
                 await asyncio.sleep(pause)
                 pause = min(2 * pause, config.heal_interval)
-            self._missing = {}
+            self._set_missing({})
             self.first_attempt.set()
             await self._save({})
 
     async def _join_all(self) -> bool:
         """Joins the members that answer to their names, and returns whether the search is over.
         One is not enough: if the whole pool was switched off, each may be in a separate part."""
-        node, machines = self._node, self._node._retry_join.machines
-        assert machines is not None
+        node = self._node
         owners = {each.address: each.name for each in node.alive()}
-        self._missing = {x: at for x, at in self._missing.items() if owners.get(at, x) == x}
+        self._set_missing({x: at for x, at in self._missing.items() if owners.get(at, x) == x})
         pings = [spawn(self._ping(name)) for name in self._missing if not self._is_alive(name)]
         try:
             for ping in asyncio.as_completed(pings):
-                if (name := await ping) and not (machines.seed_answered or self._is_alive(name)):
+                name = await ping
+                if name and not (self._join.facts().seed_answered or self._is_alive(name)):
                     prefix = f"{name}/" if node.config.require_node_names else ""
                     with suppress(gossip.JoinError):
                         await node.join(f"{prefix}{self._missing[name]}")
@@ -143,7 +139,7 @@ class RememberedMembers:
 
     def _seeds_digest(self) -> str:
         """A digest, because the arguments of a seed command may hold credentials."""
-        seeds = self._node._retry_join.seeds
+        seeds = self._join.facts().seeds
         texts = {str(each.args if isinstance(each, SeedCommand) else each) for each in seeds}
         return sha256(json.dumps(sorted(texts)).encode()).hexdigest()
 
@@ -187,6 +183,5 @@ class RememberedMembersComponent(Component):
     async def running(self) -> AsyncIterator[None]:
         members = RememberedMembers(self.context, self.context.node, "members.json")
         async with members.running():
-            self.context.catalog._readiness.misses_members = members.is_cut_off
             await wait_at_most(PING_SECONDS, members.first_attempt.wait())
             yield

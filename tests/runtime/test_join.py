@@ -208,7 +208,7 @@ async def test_a_new_worker_waits_for_a_seed_beyond_its_own_machine(monkeypatch)
 
     joiner = Joiner("me", 7946, frozenset([gossip.Address("127.0.0.1", 40000)]), False, dial)
     seeds, machines = ["127.0.0.1", "127.0.0.2"], OtherMachines(joiner.local_hosts, Problems())
-    starting = asyncio.create_task(joiner.start(seeds, 1, None, machines, joined=True))
+    starting = asyncio.create_task(joiner.begin_attempt(seeds, None, machines, joined=True))
     await nothing_happens(starting, seconds=0.05)
     far_answers.set()
     await (await starting)

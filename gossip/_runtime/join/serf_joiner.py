@@ -25,6 +25,7 @@ class SerfJoiner(Joiner):
         timeout: float | None,
         reached: Callable[[Address], object] = bool,
         pool: Pool | None = None,
+        failed: Callable[[Exception], object] = bool,
     ) -> JoinReport:
         """Like `Joiner.attempt`, but broadcasts Serf's join intent as soon as the first seed
         responds, without waiting for slower seeds."""
@@ -39,6 +40,6 @@ class SerfJoiner(Joiner):
 
         self._serf.begin_join(ignore_old=not self._replay)
         try:
-            return await super().attempt(seeds, timeout, first, pool)
+            return await super().attempt(seeds, timeout, first, pool, failed)
         finally:
             self._serf.end_join(ignore_old=not self._replay, contacted=0)

@@ -91,7 +91,11 @@ class Cluster:
         self.all = [
             DemoNode(
                 gossip.NodeConfig.lan(
-                    name=f"node-{index + 1:0{digits}}", bind="127.0.0.1:0", plaintext=True, store=""
+                    name=f"node-{index + 1:0{digits}}",
+                    bind="127.0.0.1:0",
+                    plaintext=True,
+                    store="",
+                    seed_wait=0,
                 ),
                 on_event,
             )

@@ -1,0 +1,135 @@
+"""Workers of real servers wait for their pool longer than their masters' timeouts allow."""
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+from contextlib import asynccontextmanager
+
+import pytest
+
+from tests.support.processes import need, running
+from tests.support.waiting import fault_lasts, until
+
+pytestmark = [pytest.mark.sockets(runs=1), pytest.mark.usefixtures("gossip_isolated")]
+
+NAME_SERVER = """
+import os, socket
+import gossip
+
+def getaddrinfo(host, *arguments, real=socket.getaddrinfo, **options):
+    if host == "pool" and not os.path.exists("dns"):
+        raise socket.gaierror(socket.EAI_AGAIN, "down")
+    return real("127.0.0.1" if host == "pool" else host, *arguments, **options)
+
+socket.getaddrinfo = getaddrinfo
+"""
+PROGRAMS = {
+    "asgi": """
+from fastapi import FastAPI
+from gossip.contrib.fastapi import lifespan
+app = FastAPI(lifespan=lifespan(gossip.Node, gossip.App("site")))
+""",
+    "wsgi": """
+node = gossip.ProcessNode()
+def app(environment, respond):
+    respond("200 OK", [])
+    return []
+""",
+    "script": """
+import signal
+signal.signal(signal.SIGTERM, lambda *_: None)
+import gossip.blocking
+gossip.blocking.Node().start()
+""",
+}
+TIMEOUT = 12  # enough for the imports on a busy machine
+GUNICORN = f"gunicorn --preload --workers 2 --timeout {TIMEOUT} --bind fd://FD"
+UVICORN = f"uvicorn --workers 2 --timeout-worker-healthcheck {TIMEOUT} --fd FD"
+SERVERS = {
+    "gunicorn": f"{GUNICORN} wsgi:app",
+    "gunicorn with uvicorn": f"{GUNICORN} -k uvicorn.workers.UvicornWorker asgi:app",
+    "uvicorn": f"{UVICORN} asgi:app",
+    "uvicorn with ProcessNode": f"{UVICORN} --interface wsgi --lifespan off wsgi:app",
+}
+
+
+async def until_waiting(server, workers):
+    await until(lambda: server.log().count("until the name server") >= workers, 90, every=0.05)
+
+
+@asynccontextmanager
+async def waiting(folder, command, workers=2):
+    for name in "gunicorn", "uvicorn", "fastapi":
+        need(name)
+    for name, text in PROGRAMS.items():
+        (folder / f"{name}.py").write_text(NAME_SERVER + text)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        (folder / "log").open("a") as log,
+        running(
+            *(sys.executable, "-m", *command.replace("FD", str(listener.fileno())).split()),
+            env=os.environ | {"GOSSIP_SEEDS": "pool", "GOSSIP_SEED_WAIT": "1"},
+            cwd=folder,
+            stdout=log,
+            stderr=subprocess.STDOUT,
+            pass_fds=[listener.fileno()],
+            start_new_session=True,
+        ) as server,
+        socket.create_connection(listener.getsockname(), timeout=30) as server.client,
+    ):
+        server.log = (folder / "log").read_text
+        server.client.sendall(b"GET / HTTP/1.0\r\n\r\n")
+        await until_waiting(server, workers)
+        yield server
+
+
+def assert_no_response(server):
+    server.client.setblocking(False)
+    with pytest.raises(BlockingIOError):
+        server.client.recv(1)
+    server.client.settimeout(30)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [*SERVERS][:3])
+async def test_workers_outlast_their_masters_timeout_and_then_serve(tmp_path, name):
+    async with waiting(tmp_path, SERVERS[name]) as server:
+        await fault_lasts(TIMEOUT + 3)
+        assert_no_response(server)
+        (tmp_path / "dns").touch()
+        assert server.client.recv(4) == b"HTTP"
+        log = server.log()
+        assert log.count("Booting worker" if "gunicorn" in name else "Started server") == 2, log
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(x, marks=() if x == "gunicorn" else pytest.mark.slow) for x in SERVERS]
+)
+async def test_sigterm_ends_waiting_workers_before_they_serve(tmp_path, name):
+    async with waiting(tmp_path, SERVERS[name]) as server:
+        server.terminate()
+        assert server.wait(20) == 0, server.log()
+        assert server.log().count("was stopped while it waited for its pool\n") == 2
+        assert_no_response(server)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [*SERVERS][:2])
+async def test_a_reload_of_waiting_workers_does_not_end_gunicorn(tmp_path, name):
+    async with waiting(tmp_path, SERVERS[name]) as server:
+        server.send_signal(signal.SIGHUP)
+        await until(lambda: server.log().count("was stopped while it waited") >= 2, every=0.05)
+        await until_waiting(server, 4)
+        assert_no_response(server)
+        (tmp_path / "dns").touch()
+        assert server.client.recv(4) == b"HTTP"
+
+
+@pytest.mark.slow
+async def test_sigterm_ends_the_wait_although_the_programs_handler_does_nothing(tmp_path):
+    async with waiting(tmp_path, "script", workers=1) as program:
+        program.terminate()
+        assert program.wait(20) == 1
+        assert "StartStoppedError" in program.log()

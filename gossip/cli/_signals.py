@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import stat
 import sys
 from collections.abc import Callable
+
+from gossip.cli._streams import is_output_a_pipe
 
 STOPPING = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 FORWARDED = (*STOPPING, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
@@ -46,13 +47,9 @@ def on_reader_gone(stop: Callable[[], object]) -> None:
 
     Otherwise a quiet command would not notice until its next write.
     """
-    try:
-        output = sys.stdout.fileno()
-        if not stat.S_ISFIFO(os.fstat(output).st_mode):
-            return
-    except (OSError, ValueError, AttributeError):
-        return  # standard output is closed or missing
-    loop = asyncio.get_running_loop()
+    if not is_output_a_pipe():
+        return
+    loop, output = asyncio.get_running_loop(), sys.stdout.fileno()
 
     def gone() -> None:
         loop.remove_reader(output)

@@ -387,6 +387,28 @@ async def test_an_agent_whose_output_is_on_a_full_disk_goes_on(tmp_path: Path, e
 
 
 @pytest.mark.slow
+async def test_an_agent_whose_journal_has_stopped_goes_on_and_ends_with_code_0(tmp_path):
+    log = tmp_path / "a.log"
+    options = "agent --name a --bind 127.0.0.1:0 --serve off --log-level info --log-file"
+    journal, output = socket.socketpair()
+    journal.close()
+    with output:
+        command = *HEARS_HANGUPS, *options.split(), log
+        buffered = os.environ | {"PYTHONUNBUFFERED": ""}
+        a = await asyncio.create_subprocess_exec(*command, stdout=output, env=buffered)
+    try:
+        await appears(log, "events cannot be printed: Broken pipe")
+        a.send_signal(signal.SIGHUP)
+        await appears(log, "read again")
+        a.terminate()
+        assert await a.wait() == 0
+    finally:
+        with suppress(ProcessLookupError):
+            a.kill()
+        await a.wait()
+
+
+@pytest.mark.slow
 async def test_tags_of_commands_outlive_a_restart_and_those_of_settings_do_not(
     tmp_path: Path,
 ) -> None:

@@ -13,7 +13,7 @@ import pytest
 import gossip
 from gossip._tls.spiffe import ServiceName
 from gossip.mesh import gateway as module
-from gossip.mesh import upstreams
+from gossip.mesh import handshake, upstreams
 from gossip.mesh.sockets import dial_tcp
 from tests.support import wan_agents
 from tests.support.client_hello import first_message
@@ -90,6 +90,8 @@ async def test_a_datacentre_is_found_however_its_name_is_spelt(tmp_path: Path) -
 
 async def test_a_caller_that_cannot_reach_an_instance_goes_by_a_gateway(monkeypatch) -> None:
     ways = upstreams.dial_order
+    dialed = []
+    monkeypatch.setattr(handshake, "dial_tcp", lambda at: dialed.append(at) or dial_tcp(at))
     async with program(lambda reader, _: reader.read()) as silent:
         monkeypatch.setattr(
             upstreams, "dial_order", lambda to, _, gateways: ways(to, [silent] * 100, gateways)
@@ -101,7 +103,10 @@ async def test_a_caller_that_cannot_reach_an_instance_goes_by_a_gateway(monkeypa
             proxy(a, "db", local=local),
             proxy(a, "web", "db") as web,
         ):
-            assert await said(web.upstreams["db"]) == b"hi"
+            for begins_at_instance in True, True, False:
+                dialed.clear()
+                assert await said(web.upstreams["db"]) == b"hi"
+                assert (dialed[0] == silent) == begins_at_instance
 
 
 async def test_a_gateway_reaches_an_instance_whose_agent_has_stopped() -> None:

@@ -10,8 +10,16 @@ x-member: &member
     - source: gossip_key
       uid: "10001"              # the image's USER
       mode: 0400                # with Docker's default, 0444, each worker logs a warning
-  healthcheck:
-    test: ["CMD", "python", "-c", "import socket; socket.create_connection(('127.0.0.1', 8000))"]
+  healthcheck:                  # any response, not only a connection: gunicorn listens before it has a worker
+    test:
+      - CMD
+      - python
+      - -c
+      - |
+        from http.client import HTTPConnection
+        server = HTTPConnection("127.0.0.1", 8000)
+        server.request("HEAD", "/")
+        server.getresponse()
     interval: 5s
     start_period: 60s
   stop_grace_period: 35s        # 10 s for requests, 20 s for the handover

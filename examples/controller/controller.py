@@ -13,6 +13,7 @@ import os
 import stat
 import sys
 import time
+from contextlib import closing, suppress
 from pathlib import Path
 
 import gossip
@@ -65,6 +66,19 @@ class Controller:
         async for event in self.node.events(gossip.MemberFailed, snapshot=False):
             print(f"{event.member.name} has failed", flush=True)
 
+    async def serve_probes(self) -> None:
+        """For Kubernetes: HTTP at PROBE_ADDRESS returns 200 while the group has a leader."""
+
+        async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            with closing(writer), suppress(OSError, EOFError, asyncio.LimitOverrunError):
+                await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), 5)
+                status = b"200 OK" if self.group.status.leader else b"503 No Leader"
+                writer.write(b"HTTP/1.0 %s\r\n\r\n" % status)
+
+        if address := os.environ.get("PROBE_ADDRESS"):
+            server = await asyncio.start_server(respond, *gossip.Address.parse(address))
+            await server.serve_forever()
+
     async def listen(self) -> None:
         """Reads commands from a terminal or a pipe. A service has neither."""
         if sys.stdin is None or not (sys.stdin.isatty() or stat.S_ISFIFO(os.fstat(0).st_mode)):
@@ -104,6 +118,7 @@ async def main(name: str, bind: str, folder: str, *seeds: str) -> None:
         controller = Controller(node, group, Ledger(place / "ledger.db"))
         for part in (controller.schedule, controller.report_failures, controller.listen):
             tasks.create_task(part())
+        tasks.create_task(controller.serve_probes())
 
 
 if __name__ == "__main__":

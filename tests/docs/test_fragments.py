@@ -186,3 +186,26 @@ async def test_a_call_with_a_timeout_gives_up_while_the_function_is_busy():
         may_end.set()
         await first
         assert node.stats().apps["chat"]["function"]["say"]["runs_total"] == 1
+
+
+async def test_a_worker_whose_dependency_fails_never_joins(gossip_isolated):
+    from fastapi import FastAPI
+
+    from gossip.contrib.fastapi import lifespan
+
+    errors = [ConnectionError("a wrong address")]
+
+    async def check_database():
+        if errors:
+            raise errors.pop()
+
+    given = {"FastAPI": FastAPI, "lifespan": lifespan, "site": gossip.App("site")}
+    text = block("docs/production.md", "check_database")
+    app = (await run(text, check_database=check_database, **given))["app"]
+    async with gossip.Node("healthy") as healthy:
+        with pytest.raises(ConnectionError):
+            await app.router.lifespan_context(app).__aenter__()
+        assert [each.name for each in healthy.members()] == ["healthy"]
+        async with app.router.lifespan_context(app):
+            assert app.state.gossip.member("healthy")
+            assert "site" in app.state.gossip.stats().apps

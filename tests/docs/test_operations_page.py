@@ -47,5 +47,5 @@ def test_the_settings_of_the_manifest_keep_services_through_a_rollout() -> None:
     given = dict(re.findall(r'name: (GOSSIP_\w+), value: "(.*?)"', MANIFEST))
     settings = load_settings({}, environment=given)
     assert (settings.agent.leave_on_terminate, settings.agent.agent_grace) == (False, 30)
-    [(host, port)] = re.findall(r"httpGet: {host: (.*), port: (\d+), path: /ui}", MANIFEST)
+    [(host, port)] = set(re.findall(r"httpGet: {host: (.*), port: (\d+), path: /ui}", MANIFEST))
     assert settings.agent.http == f"{host}:{port}"

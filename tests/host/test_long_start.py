@@ -44,6 +44,7 @@ import gossip.blocking
 gossip.blocking.Node().start()
 """,
 }
+VARIABLES = {"GOSSIP_SEEDS": "pool", "GOSSIP_SEED_WAIT": "1", "PYTHONSAFEPATH": ""}
 TIMEOUT = 12  # enough for the imports on a busy machine
 GUNICORN = f"gunicorn --preload --workers 2 --timeout {TIMEOUT} --bind fd://FD"
 UVICORN = f"uvicorn --workers 2 --timeout-worker-healthcheck {TIMEOUT} --fd FD"
@@ -56,7 +57,11 @@ SERVERS = {
 
 
 async def until_waiting(server, workers):
-    await until(lambda: server.log().count("until the name server") >= workers, 90, every=0.05)
+    def are_waiting():
+        assert server.poll() is None, server.log()
+        return server.log().count("until the name server") >= workers
+
+    await until(are_waiting, 50, every=0.05)
 
 
 @asynccontextmanager
@@ -70,7 +75,7 @@ async def waiting(folder, command, workers=2):
         (folder / "log").open("a") as log,
         running(
             *(sys.executable, "-m", *command.replace("FD", str(listener.fileno())).split()),
-            env=os.environ | {"GOSSIP_SEEDS": "pool", "GOSSIP_SEED_WAIT": "1"},
+            env=os.environ | VARIABLES,
             cwd=folder,
             stdout=log,
             stderr=subprocess.STDOUT,

@@ -10,7 +10,7 @@ BARE = re.compile(r"\b(?:create_task|ensure_future)\b")
 # These files await the tasks that they start, or read the errors of those tasks themselves.
 AWAITED = re.compile(
     r"gossip/(?:_io/(?:tasks|loop_call)|_virtual/(?:process_scheduler|world)"
-    r"|cli/(?:connect|demo/\w+)|mesh/(?:local_credentials|sockets)"
+    r"|_host/long_start|cli/(?:connect|demo/\w+)|mesh/(?:local_credentials|sockets)"
     r"|consensus/(?:blocking|engine_process|group)"
     r"|_runtime/(?:diagnostics/remote_probe|drivers/(?:loop_thread|streams))"
     r"|_runtime/join/(?:joiner|direct_leave|local_join|retry_join)"

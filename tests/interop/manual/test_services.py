@@ -150,16 +150,16 @@ async def test_the_workers_of_uvicorn_join_another_machine():
 async def test_the_pods_of_the_manifest_keep_their_counts_through_a_rolling_update():
     """Machines stand for the pods, and /etc/hosts for the headless Service."""
     manifest = (ROOT / "examples/kubernetes/workers.yml").read_text()
-    _, headless, deployment = yaml.safe_load_all(manifest)
+    _, headless, _, deployment = yaml.safe_load_all(manifest)
     [container] = deployment["spec"]["template"]["spec"]["containers"]
     variables = [f"{each['name']}={each['value']}" for each in container["env"]]
     command = shlex.join(["exec", "env", *variables, *container["command"]])
     addresses = "10.0.0.5", "10.0.0.6", "10.0.0.7", "10.0.0.8"
-    hosts = "".join(f"{each} {headless['metadata']['name']}\n" for each in addresses)
 
     async def start(pod):
         pod.write("views.py", block("README.md", "FastAPI("))
-        pod.write("hosts", hosts)
+        listed = addresses[: pods.index(pod) + 1]
+        pod.write("hosts", "".join(f"{each} {headless['metadata']['name']}\n" for each in listed))
         await pod.run("cat hosts >> /etc/hosts; echo 'multi on' > /etc/host.conf")
         await pod.run("install -D -m 440 gossip.key /etc/gossip/gossip.key")
         await pod.start(command, "running on")

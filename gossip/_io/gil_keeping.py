@@ -22,6 +22,12 @@ class _Socket(_PLAIN):
 
     recv, send = native.recv, native.send
 
+    def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
+        view = memoryview(buffer).cast("B")
+        size = len(data := self.recv(nbytes or len(view), flags))
+        view[:size] = data
+        return size
+
     def dup(self) -> Any:
         """A plain socket, because its owner may want to block."""
         copy: Any = super().dup()

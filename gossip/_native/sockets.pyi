@@ -1,9 +1,10 @@
 from socket import socket
 
-from _typeshed import ReadableBuffer
+from _typeshed import ReadableBuffer, WriteableBuffer
 
 def is_readable(fd: int) -> bool:
     """Also true if that cannot be found out."""
 
 def recv(sock: socket, size: int, flags: int = 0) -> bytes: ...
+def recv_into(sock: socket, buffer: WriteableBuffer, nbytes: int = 0, flags: int = 0) -> int: ...
 def send(sock: socket, data: ReadableBuffer, flags: int = 0) -> int: ...

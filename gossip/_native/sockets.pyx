@@ -2,7 +2,7 @@
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
+from cpython.buffer cimport PyBUF_SIMPLE, PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.exc cimport PyErr_SetFromErrno
 from libc.errno cimport EINTR, errno
 from libc.stdlib cimport free, malloc
@@ -33,6 +33,23 @@ def recv(sock, size_t size, int flags=0):
         return PyBytes_FromStringAndSize(data, got)
     finally:
         free(data)
+
+
+@cython.binding(True)
+def recv_into(sock, buffer, Py_ssize_t nbytes=0, int flags=0):
+    cdef int fd = sock.fileno()
+    cdef Py_buffer view
+    cdef ssize_t got
+    PyObject_GetBuffer(buffer, &view, PyBUF_WRITABLE)
+    try:
+        if not 0 <= nbytes <= view.len:
+            raise ValueError(f"nbytes must be between 0 and the buffer's {view.len} bytes")
+        while (got := c_recv(fd, view.buf, nbytes or view.len, flags | MSG_DONTWAIT)) < 0:
+            if errno != EINTR:
+                PyErr_SetFromErrno(OSError)
+        return got
+    finally:
+        PyBuffer_Release(&view)
 
 
 @cython.binding(True)

@@ -54,7 +54,9 @@ def expected(data: bytes, *, accepted: bool) -> list[Any]:
     return found
 
 
-def parsed(random: Random, data: bytes, *, accepted: bool) -> list[Any]:
+def parsed(
+    random: Random, data: bytes, *, accepted: bool, reads: tuple[int, ...] = ()
+) -> list[Any]:
     found: list[Any] = []
     parser = Parser(lambda *fields: found.append(fields))
     if accepted:
@@ -63,7 +65,7 @@ def parsed(random: Random, data: bytes, *, accepted: bool) -> list[Any]:
         parser.sessions[b"s"] = Session("a", Writer(bool, bool), b"s", LOOP, Context(), *handlers)
     try:
         while data:
-            size = random.choice((1, 2, 5, 6, 7, 40, len(data)))
+            size = random.choice(reads or (1, 2, 5, 6, 7, 40, len(data)))
             parser.feed(data[:size])
             data = data[size:]
     except ValueError:

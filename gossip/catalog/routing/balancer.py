@@ -83,8 +83,18 @@ class Balancer:
         """
         return self._attempts(Attempt, service, repeat, key, tag)
 
+    def _states(self) -> ServiceStates:
+        source = self._source
+        return source if isinstance(source, ServiceStates) else _states_of(source())
+
     def _attempts(
-        self, kind: type[A], service: str, repeat: bool, key: str | bytes | None, tag: str | None
+        self,
+        kind: type[A],
+        service: str,
+        repeat: bool,
+        key: str | bytes | None,
+        tag: str | None,
+        states: ServiceStates | None = None,
     ) -> Iterator[A]:
         if not isinstance(service, str):
             raise gossip.WrongTypeError(f"a service's name must be a string, not {service!r}")
@@ -96,8 +106,7 @@ class Balancer:
             raise gossip.WrongTypeError(f"a key must be a string or bytes, not {key!r}")
         if tag is not None and not isinstance(tag, str):
             raise gossip.WrongTypeError(f"a tag must be a string, not {tag!r}")
-        source, name = self._source, service.lower()
-        states = source if isinstance(source, ServiceStates) else _states_of(source())
+        states, name = states or self._states(), service.lower()
         if (state := states.get(name, tag)) is None:
             raise _no_instance(states.routes, Query(name, tag))
         request = Request(state, repeat, key, self._patience)

@@ -32,6 +32,17 @@ def count_native_instructions() -> dict[str, float]:
     return {f"{name}_instructions": count for name, count in found.items()}
 
 
+def count_instructions_of_calls() -> dict[str, float]:
+    """Those of all our extensions: `_core`, and the ones in `_native`."""
+    found = instructions.count("bench.peers.marked_calls", within="/gossip/_", only_counted=False)
+    return {f"{name}_instructions": count for name, count in found.items()}
+
+
+def count_system_calls() -> dict[str, float]:
+    found = system_calls.between_marks("bench.peers.marked_calls")
+    return {f"{name}_system_calls": count for name, count in found.items()}
+
+
 def count_bytecodes() -> dict[str, float]:
     output = subprocess.check_output([sys.executable, "-P", "-m", "bench.peers.counted_calls"])
     return {f"{name}_bytecodes": count for name, count in json.loads(output).items()}
@@ -40,8 +51,12 @@ def count_bytecodes() -> dict[str, float]:
 def count_all() -> dict[str, float]:
     found = {"ping_system_calls": system_calls.of_a_ping()}  # forks, so before any thread starts
     with ThreadPoolExecutor() as pool:
-        core, native = pool.submit(count_instructions), pool.submit(count_native_instructions)
-        return found | count_bytecodes() | core.result() | native.result()
+        under_valgrind = count_instructions, count_native_instructions, count_instructions_of_calls
+        futures = [*map(pool.submit, under_valgrind)]
+        found |= count_bytecodes() | count_system_calls()
+        for future in futures:
+            found |= future.result()
+    return found
 
 
 def test_the_hot_paths(benchmark: Any, figures: Figures, pytestconfig: pytest.Config) -> None:

@@ -1,4 +1,4 @@
-"""The work above the core whose bytecodes counted_calls.py counts.
+"""The work above the core that counted_calls.py and marked_calls.py measure.
 
 Each function starts both sides in this process, and yields a function that does the work once.
 """

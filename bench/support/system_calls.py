@@ -1,4 +1,4 @@
-"""Counts the system calls of a node's packet thread, with strace."""
+"""Counts the system calls of a node's packet thread, or of a whole program, with strace."""
 
 from __future__ import annotations
 
@@ -7,6 +7,10 @@ import os
 import re
 import signal
 import socket
+import statistics
+import subprocess
+import sys
+from collections import defaultdict
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -17,6 +21,10 @@ PATIENCE_SECONDS = 60
 DEPENDS_ON_HOST = re.compile(r"clock_gettime\(|recvmmsg\(.* EAGAIN")
 """Only some kernels need a system call to read the clock. And the thread reads the socket once more
 only if the last batch was quick."""
+
+NOT_COUNTED = "futex", "epoll_wait", "epoll_pwait", "clock_gettime", "getpid"
+"""In a whole program, the waits depend on the order of its threads, and the others on the kernel
+and on the version of asyncio."""
 
 
 def of_a_ping() -> float:
@@ -53,3 +61,26 @@ def _send_bursts(tracer: lab.Node) -> None:
                 os.kill(tracer.pid, signal.SIGCONT)
             for _ in range(PINGS):
                 sender.recv(2000)
+
+
+def mark(name: str) -> None:
+    """In the measured program: ends one repetition of the work with this name."""
+    os.access(f"mark:{name}", os.F_OK)
+
+
+def between_marks(module: str) -> dict[str, int]:
+    """Runs a module, and returns the calls of all its threads for one repetition of each work. The
+    most common number counts, because timers add calls to some repetitions."""
+    with TemporaryDirectory() as folder:
+        log = Path(folder, "log")
+        tracer = "strace", "--follow-forks", f"--output={log}"
+        subprocess.run([*tracer, sys.executable, "-P", "-m", module], check=True)
+        calls = re.findall(r'^\d+ +(\w+)\((?:.*"mark:(\w+)")?', log.read_text(), re.M)
+    counts, count = defaultdict(list), 0
+    for call, name in calls:
+        if name:
+            counts[name].append(count)
+            count = 0
+        elif call not in NOT_COUNTED:
+            count += 1
+    return {name: statistics.mode(each) for name, each in counts.items()}

@@ -11,7 +11,7 @@ import pytest
 
 from bench.reports.performance_page import SHOWN
 from bench.support import tables
-from bench.support.figures import DECLARED, Figures, Limit
+from bench.support.figures import COUNT_TOLERANCE, DECLARED, Figures, Limit
 
 from .source_tree import FILES
 
@@ -64,6 +64,12 @@ def test_each_build_has_a_count_for_each_hot_path():
     builds = tomllib.loads(FILES["bench/counts.toml"])
     assert builds
     assert {name: set(counts) for name, counts in builds.items()} == dict.fromkeys(builds, paths)
+
+
+def test_one_more_system_call_fails_its_gate():
+    for counts in tomllib.loads(FILES["bench/counts.toml"]).values():
+        most = max(count for name, count in counts.items() if name.endswith("_system_calls"))
+        assert most * COUNT_TOLERANCE < 1
 
 
 def measured(name, *values, counts=(), tolerance=0.0):

@@ -3,7 +3,6 @@
 
 void start(void) { CALLGRIND_START_INSTRUMENTATION; }
 
-void dump_and_stop(void) {
-    CALLGRIND_DUMP_STATS;
-    CALLGRIND_STOP_INSTRUMENTATION;
-}
+void dump(void) { CALLGRIND_DUMP_STATS; }
+
+void stop(void) { CALLGRIND_STOP_INSTRUMENTATION; }

@@ -36,7 +36,11 @@ func (d *disk) damage(index uint64) {
 	if entry := d.entries[index]; entry.Type == raft.LogCommand && len(entry.Data) > 0 {
 		const field = `"value":"`
 		entry.Data = bytes.Clone(entry.Data)
-		entry.Data[bytes.Index(entry.Data, []byte(field))+len(field)] ^= 1
+		if at := bytes.Index(entry.Data, []byte(field)); at >= 0 {
+			entry.Data[at+len(field)] ^= 1
+		} else {
+			entry.Data[0] ^= 1
+		}
 		d.entries[index], d.isDamaged = entry, true
 	}
 }

@@ -52,3 +52,16 @@ async def test_a_worker_registers_with_its_tags(monkeypatch):
 def test_only_a_list_of_strings_is_read_as_json(text, tags, monkeypatch):
     monkeypatch.setenv("GOSSIP_SERVICE_TAGS", text)
     assert service_setting({"GOSSIP_SERVICE": "web"}).tags == tags
+
+
+@pytest.mark.parametrize(
+    ("text", "tags"),
+    [
+        ("['v2', 'canary']", ("v2", "canary")),
+        (" [u'v2', u'a,b']\n", ("v2", "a,b")),
+        ("['v2'", ("['v2'",)),
+    ],
+)
+def test_a_list_is_read_as_ansible_writes_it(text, tags, monkeypatch):
+    monkeypatch.setenv("GOSSIP_SERVICE_TAGS", text)
+    assert service_setting({"GOSSIP_SERVICE": "web"}).tags == tags

@@ -213,6 +213,11 @@ async def test_an_agent_that_has_hardly_any_files_left_says_so(monkeypatch) -> N
         assert (found.code, found.level, "LimitNOFILE" in found.text) == ("files", "WARN", True)
 
 
+def test_a_step_of_the_clock_that_the_node_has_not_followed_is_a_warning() -> None:
+    [finding] = diagnose(examined(problems=(gossip.Problem(0, "clock", "", "300 s behind"),)))
+    assert (finding.code, finding.level, finding.text) == ("clock", "WARN", "300 s behind")
+
+
 def test_narrow_paths_and_wrong_clocks_are_warnings() -> None:
     (narrow,) = diagnose(examined(FINE, replace(FINE, name="db-2", size=960)))
     assert (narrow.code, "udp_buffer_size=960" in narrow.text) == ("mtu", True)

@@ -4,13 +4,14 @@ import asyncio
 import errno
 import logging
 import os
+import sys
 import tempfile
 
 import pytest
 
 import gossip
 import gossip.sim
-from gossip._io.tasks import spawn
+from gossip._io.tasks import report_outcome, spawn
 from gossip._tls import pool_tls
 
 once = gossip.sim.test(seeds=1)
@@ -26,16 +27,25 @@ def refuse(*_, **__):
 
 
 @pytest.mark.parametrize(
-    "missing", [(tempfile, "NamedTemporaryFile"), (os, "memfd_create")], ids=["folder", "memory"]
+    ("missing", "is_conda"),
+    [
+        ((tempfile, "NamedTemporaryFile"), False),
+        ((tempfile, "NamedTemporaryFile"), True),
+        ((os, "memfd_create"), False),
+    ],
+    ids=["folder", "folder, with conda-forge's Python", "memory"],
 )
 @once
 async def test_a_key_needs_only_one_of_a_temporary_folder_and_a_file_in_memory(
-    world, monkeypatch, missing
+    world, monkeypatch, missing, is_conda
 ):
-    if missing[0] is tempfile and not hasattr(os, "memfd_create"):
-        pytest.skip("this Python was built without memfd_create")
+    if missing[0] is tempfile and sys.platform != "linux":
+        pytest.skip("only Linux has files in memory")
+    if is_conda:
+        monkeypatch.delattr(os, "memfd_create", raising=False)
     monkeypatch.setattr(*missing, refuse, raising=False)
-    settings = {"key": missing[1].encode().ljust(32), "topics": True}  # contexts are cached by key
+    key = f"{missing[1]} {is_conda}".encode().ljust(32)  # contexts are cached by key
+    settings = {"key": key, "topics": True}
     b = (await world.run(idle, "b", settings)).node
     async with (
         gossip.Node("a", **settings) as a,
@@ -93,3 +103,27 @@ async def test_a_background_task_that_raises_is_logged_and_counted_at_once(world
     await asyncio.wait([endless])
     assert endless.cancelled()
     assert len(logged) == 2
+
+
+@pytest.mark.parametrize("is_owned", [True, False])
+@once
+async def test_a_dead_task_stays_a_problem_until_it_has_a_successor(world, monkeypatch, is_owned):
+    async def redial(seconds):
+        await asyncio.sleep(seconds)
+        raise KeyError("bug")
+
+    async def serve_one_call():
+        report_outcome(asyncio.current_task())
+        raise KeyError("bug")
+
+    monkeypatch.setattr("gossip._io.limits.PROBLEM_SECONDS", 5)
+    asyncio.get_running_loop().set_exception_handler(lambda *_: None)
+    async with gossip.Node("a") as node:
+        start = node._driver.tasks.start if is_owned else spawn
+        await asyncio.wait([start(redial(0)), asyncio.create_task(serve_one_call())])
+        await start(asyncio.sleep(10))
+        (problem,) = node.problems()
+        assert ".redial of gossip-core has stopped" in problem.text
+        successor = start(redial(60))
+        assert node.problems() == ()
+        successor.cancel()

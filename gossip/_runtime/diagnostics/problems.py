@@ -22,6 +22,7 @@ class Problems:
     Attributes:
         on_failed_path: called with the member's name or the host whenever a problem with a network
             path is recorded.
+        dead_tasks: see `Tasks.dead`. Their problems do not expire.
         sources: functions that `recent` calls to get further problems. Replace the tuple to add a
             function, because other threads may be iterating over it.
     """
@@ -30,6 +31,7 @@ class Problems:
         """unstable: returns the names of the members that are unstable now."""
         self._unstable = unstable
         self.on_failed_path: Callable[[str], object] = bool
+        self.dead_tasks: dict[str, str] = {}
         self.sources: tuple[Callable[[], Iterable[Problem]], ...] = ()
         self._known: dict[tuple[str, str], tuple[Problem, Callable[[], bool]]] = {}
 
@@ -56,6 +58,9 @@ class Problems:
     def recent(self) -> tuple[Problem, ...]:
         """Returns the unexpired problems, oldest first. Thread-safe."""
         found = [self._recent(*key) for key in self._known]
+        for text in self.dead_tasks.copy().values():
+            if not any(each and each.text == text for each in found):
+                found.append(Problem(time.time(), "task", "", text))
         for name in self._unstable():
             found.append(Problem(time.time(), "unstable", name, UNSTABLE % printable(name)))
         for source in self.sources:

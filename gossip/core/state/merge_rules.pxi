@@ -15,7 +15,6 @@ cdef struct record_facts_t:
     bint asked                      # fetched by anti-entropy, not pushed
     bint expired                    # a tombstone past its retention time
     bint own                        # this node is the owner
-    bint ours                       # and this generation of the node wrote the record
     bint below                      # its stamp is below the floor of its owner, so it is deleted
     bint newer                      # newer than the version that this node has; True if it has none
     bint room
@@ -26,7 +25,7 @@ cdef int judge_record(const record_facts_t* q) noexcept nogil:
         return RECORD_AHEAD
     if q.shared and (q.expired or (q.late and not q.asked)):
         return RECORD_OLD
-    if q.ours or q.below or not q.newer:
+    if q.below or not q.newer:
         return RECORD_OLD
     if q.own:
         return RECORD_DEFEND

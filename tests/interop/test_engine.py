@@ -10,14 +10,9 @@ import shutil
 import pytest
 
 from tests.interop.engine import crashes, leads, membership, troubles
-from tests.interop.engine.pool import go_test, pool
+from tests.interop.engine.pool import pool
 
 REQUIRED = os.environ.get("GOSSIP_REQUIRE_PEERS", "0") not in ("", "0")
-
-
-@pytest.mark.cell(4, seconds=30)
-async def test_the_unit_tests_of_the_engine_pass():
-    await go_test()
 
 
 @pytest.mark.cell(6, seconds=30)

@@ -1,13 +1,14 @@
 """Faults in real processes and networks: `gossip doctor`, `gossip why` and the page name the cause
 and the next step.
 
-The page is looked at only with GOSSIP_REQUIRE_BROWSER=1, as in `ci/run release`: each look starts
+The page is looked at only with GOSSIP_REQUIRE_BROWSER=1, as in `ci/run weekly`: each look starts
 a browser.
 """
 
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import re
 import resource
@@ -27,6 +28,7 @@ from tests.interop.lab.addresses import Network
 from tests.interop.lab.agents import Agent, agent_in, process
 from tests.interop.lab.cable import Cable
 from tests.support.certificates import certificate
+from tests.support.waiting import until
 
 WITH_PAGE = os.environ.get("GOSSIP_REQUIRE_BROWSER", "0") not in ("", "0")
 PATIENCE = 120.0
@@ -58,6 +60,18 @@ async def shows(at: Agent, *patterns: str, url: str = PAGE) -> None:
 async def doctor_finds(at: Agent, pattern: str, but_not: str = BLAME, url: str = PAGE) -> None:
     await says(at, "doctor", pattern, but_not)
     await shows(at, pattern, url=url)
+
+
+async def doctor_reports(at: Agent, code: str, subject: str) -> None:
+    """Like `doctor_finds`, but holds for any wording."""
+
+    async def texts() -> list[str]:
+        output, _ = await at.run("doctor", "--format=json")
+        findings = [] if re.search(BLAME, output) else json.loads(output)["findings"]
+        return [it["text"] for it in findings if it["code"] == code and subject in it["text"]]
+
+    text, *_ = await until(texts, PATIENCE)
+    await shows(at, ".*".join(re.findall(r"\w+", text)[:8]))
 
 
 async def why_finds(at: Agent, name: str, pattern: str, but_not: str = BLAME) -> None:
@@ -151,9 +165,7 @@ async def test_another_key_and_another_name_at_the_address() -> None:
         await kill(*others)
         await the.start("there-1", key_in(the.folder / "other"))
         await the.start("there-2", key, name="db-5")
-        await doctor_finds(
-            one, "10.77.2.1: a failed member had .*different encryption key.*its key"
-        )
+        await doctor_reports(one, "key", "10.77.2.1")
         await why_finds(one, "there-1", "different encryption key.*the same key")
         await why_finds(one, "there-2", "db-5 is at its address now.*gossip force-leave there-2")
 

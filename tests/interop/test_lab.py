@@ -35,6 +35,22 @@ def test_no_other_test_runs_between_the_tests_that_share_the_event_loop(request)
     assert shares_loop == sorted(shares_loop)
 
 
+_running = []
+
+
+@pytest.mark.cell(1)
+@pytest.mark.parametrize(
+    "kind", ["before", pytest.param("timed", marks=pytest.mark.timed), "after"]
+)
+async def test_a_timed_test_runs_alone(kind) -> None:
+    _running.append(kind)
+    try:
+        await asyncio.sleep(0)  # any other test that has its slots begins now
+        assert "timed" not in _running or _running == ["timed"]
+    finally:
+        _running.remove(kind)
+
+
 @pytest.mark.cell(1)
 async def test_a_process_that_does_not_get_ready_is_killed() -> None:
     process = Process("sleeper")

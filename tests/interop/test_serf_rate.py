@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.interop.conftest import PROCESSES_AT_ONCE
 from tests.interop.lab.rpc import Rpc
 from tests.interop.lab.serf_pool import SerfPool
 from tests.interop.lab.timings import LAN, SCHEDULING
@@ -72,7 +71,7 @@ async def of_ours(pool: SerfPool, name: str) -> tuple[float, float]:
 
 
 @pytest.mark.timed
-@pytest.mark.cell(PROCESSES_AT_ONCE, seconds=60)  # alone: what it measures is a rate
+@pytest.mark.cell(8, seconds=60)
 async def test_our_events_reach_all_of_ours_once_at_200_a_second() -> None:
     """Serf forgets an event 512 events later, after 2.6 s at this rate: a machine that stands still
     for so long loses some whatever the sender does."""

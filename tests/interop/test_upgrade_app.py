@@ -33,6 +33,7 @@ async def start_worker(stack, name, host, seed):
 
 
 @pytest.mark.cell(processes=3, seconds=10)
+@pytest.mark.older_release
 async def test_an_app_keeps_its_entries_while_its_pool_is_upgraded_and_back():
     async with contextlib.AsyncExitStack() as stack:
         network = stack.enter_context(contextlib.closing(Network()))

@@ -110,6 +110,7 @@ async def chat_with(engine):
             raise
 
 
+@pytest.mark.stored_files
 async def test_a_store_opens_whole_after_an_upgrade_and_a_rollback(release, engine):
     """No two workers run at the same time, so each finds the data only in the store."""
     async with chat_with(engine) as chat:

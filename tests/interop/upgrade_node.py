@@ -45,7 +45,8 @@ async def report(events):
                 write(event="lost", count=count)
             case _ if type(event) in KINDS:
                 member = event.member
-                write(event=KINDS[type(event)], name=member.name, tags=dict(member.tags))
+                cause = {"cause": event.cause} if hasattr(event, "cause") else {}
+                write(event=KINDS[type(event)], name=member.name, tags=dict(member.tags), **cause)
 
 
 async def listen(node, name):
@@ -77,6 +78,8 @@ async def carry_out(node, do, *, name="", payload="", reliable=False, tags=None)
             return await node.ping(name)
         case "members":
             return {member.name: str(member.status) for member in node.members()}
+        case "watched":  # not of the first release
+            return node.stats().core["members_watched"]
         case "unknown":
             return node.stats().serf["messages_unknown"]
         case "dropped":

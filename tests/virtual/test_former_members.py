@@ -73,4 +73,5 @@ async def test_a_redial_that_meets_a_stranger_does_not_advise_sharing_the_key(wo
     assert len(logged) >= 2
     for text in texts + logged:
         assert "another pool" in text
+        assert text.startswith("stranger") or "different encryption key" in text
         assert text.startswith("stranger") or "same key" not in text

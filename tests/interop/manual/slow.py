@@ -1,4 +1,4 @@
-"""The commands that need a build: of the package by pip, or of Consul. `ci/run release` runs them.
+"""The commands that need a build: of the package by pip, or of Consul. `ci/run weekly` runs them.
 
 By hand: `sh tests/interop/peers/consul.sh`, `sh tests/interop/peers/wheelhouse.sh`, and then
 `pytest tests/interop/manual/slow.py -o faulthandler_timeout=3600`.

@@ -1,12 +1,10 @@
-# The stages that every change must pass, and each night the slow ones.
+# The stages that every change must pass.
 name: ci
 
 on:
   push:
     branches: [main]
   pull_request:
-  schedule:
-    - cron: "17 1 * * *"
 
 permissions:
   contents: read
@@ -20,4 +18,3 @@ jobs:
     uses: ./.github/workflows/stages.yml
     with:
       runner: ${{ matrix.runner }}
-      stages: ${{ github.event_name == 'schedule' && 'slow' || '' }}

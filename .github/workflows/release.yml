@@ -1,4 +1,4 @@
-# The stages of `ci/run release`, which take too long for each pull request.
+# Builds and tests the files of a release. Publishes nothing.
 name: release
 
 on:
@@ -10,43 +10,12 @@ permissions:
   contents: read
 
 jobs:
-  stages:
-    strategy:
-      fail-fast: false
-      matrix:
-        include:
-          - {runner: ubuntu-24.04, stages: slow}
-          - {runner: ubuntu-24.04, stages: build editable portable sanitize races threads newest oldest}
-          - {runner: ubuntu-24.04, stages: sim_wide compare}
-          - {runner: ubuntu-24.04, stages: interop postgres kubernetes}
-          - {runner: ubuntu-24.04, stages: bench_peers bench routing}
-          - {runner: ubuntu-24.04, stages: bench_compare}
-          - {runner: ubuntu-24.04-arm, stages: build portable sanitize races interop postgres}
+  release:
     uses: ./.github/workflows/stages.yml
-    with:
-      runner: ${{ matrix.runner }}
-      stages: ${{ matrix.stages }}
-
-  wheels:    # for both processors
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    container: golang:1.26-bookworm
-    steps:
-      - uses: actions/checkout@v6
-      - run: |
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          apt-get -qq update
-          apt-get -qq install --yes python3-dev python3-venv
-      - run: ci/run wheels
-        env:
-          ABIS: abi3    # the free-threaded wheels need micromamba
-      - uses: actions/upload-artifact@v6
-        with:
-          name: wheels
-          path: dist
+    with: {runner: ubuntu-24.04, stages: release}
 
   arm-wheel:    # on a real processor
-    needs: wheels
+    needs: release
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 20
     steps:
@@ -55,4 +24,5 @@ jobs:
         with:
           name: wheels
           path: dist
+      - run: rm dist/*-cp3*t-*.whl    # this runner has no free-threaded Python
       - run: ci/try_wheels.sh

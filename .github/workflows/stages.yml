@@ -14,7 +14,7 @@ jobs:
   run:
     name: ci/run ${{ inputs.stages }}
     runs-on: ${{ inputs.runner }}
-    timeout-minutes: 90
+    timeout-minutes: ${{ inputs.stages == '' && 90 || 360 }}
     container:
       image: golang:1.26-bookworm
       options: --init --privileged    # the tests make network namespaces
@@ -31,7 +31,7 @@ jobs:
           path: ~/.cache/gossip-core
           key: releases-${{ inputs.runner }}-${{ inputs.stages }}-${{ hashFiles('tests/interop/peers/released.sh', 'tests/compare/programs/*.py') }}
           restore-keys: releases-${{ inputs.runner }}-${{ inputs.stages }}-
-      - if: contains(inputs.stages, 'bench')
+      - if: contains(inputs.stages, 'weekly')
         uses: dtolnay/rust-toolchain@stable
       - if: inputs.stages != ''
         uses: mamba-org/setup-micromamba@v3
@@ -44,3 +44,8 @@ jobs:
           CFLAGS: -Wsign-compare -DNDEBUG -g -fwrapv -O3 -Wall
           # The timed gates were set on x86-64.
           GOSSIP_BENCH_TOLERANCE: ${{ endsWith(inputs.runner, '-arm') && 0.3 || 0 }}
+      - if: inputs.stages == 'release'
+        uses: actions/upload-artifact@v6
+        with:
+          name: wheels
+          path: dist

@@ -1,6 +1,6 @@
 """How soon a killed node is first suspected: pools of 30 real memberlist nodes, and simulated ones.
 
-`ci/run release` runs `python bench/reports/detection_times.py --kills 20`. Both get the same
+`ci/run weekly` runs `python bench/reports/detection_times.py --kills 20`. Both get the same
 treatment: a few kills a pool, one after the other, each a random moment after the suspicion of the
 one before. Prints the quantiles and the Kolmogorov-Smirnov test; exits 1 below p = 0.01.
 """

@@ -1,4 +1,4 @@
-"""An app with many members. The stage `long_members` of `ci/run release` runs it with 250."""
+"""An app with many members. The stage `long_members` of `ci/run weekly` runs it with 250."""
 
 import asyncio
 import os

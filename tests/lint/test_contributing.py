@@ -10,8 +10,6 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "CONTRIBUTING.md").read_text()
 CI_PAGE = (ROOT / "ci/README.md").read_text()
-SCRIPT = (ROOT / "ci/run").read_text()
-LISTS = {name: its.split() for name, its in re.findall(r"^(\w+)=\((.*?)\)", SCRIPT, re.M | re.S)}
 
 
 def test_every_file_that_is_named_exists() -> None:
@@ -22,13 +20,6 @@ def test_every_file_that_is_named_exists() -> None:
 
 def test_the_page_about_ci_stays_short() -> None:
     assert len(CI_PAGE.split()) <= 1200
-
-
-def test_the_jobs_of_the_release_workflow_run_each_stage_of_release_once() -> None:
-    workflow = (ROOT / ".github/workflows/release.yml").read_text()
-    jobs = re.findall(r"runner: ubuntu-[\d.]+, stages: ([\w ]+)", workflow)
-    jobs += re.findall(r"run: ci/run (\w+)", workflow)
-    assert sorted(" ".join(jobs).split()) == sorted(["slow", *LISTS["release"]])
 
 
 def test_the_core_among_puppets_does_what_the_page_says(

@@ -159,7 +159,7 @@ def test_no_test_module_is_imported() -> None:
 def run_by_ci() -> set[str]:
     """Modules the gate runs as programs, by itself or in the script that builds the benchmarks."""
     scripts = "".join(
-        map(FILES.get, ["ci/run", "ci/long.sh", "ci/by_hand.sh", "bench/peers/build.sh"])
+        map(FILES.get, ["ci/run", "ci/scheduled.sh", "ci/by_hand.sh", "bench/peers/build.sh"])
     )
     paths = re.findall(r"([\w/]+\.py)\b", scripts)
     modules = re.findall(r"(?:-m|program \S+) ([\w.]+)", scripts)
@@ -174,7 +174,7 @@ def test_every_extension_has_a_typed_face() -> None:
 
 
 def test_the_changelog_has_a_section_for_this_version() -> None:
-    version = tomllib.loads(FILES["pyproject.toml"])["project"]["version"]
+    version = tomllib.loads(FILES["pyproject.toml"])["project"]["version"].partition(".dev")[0]
     assert re.search(rf"^## {re.escape(version)}\b", FILES["CHANGELOG.md"], re.M)
 
 

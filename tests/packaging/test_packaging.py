@@ -1,4 +1,4 @@
-"""A build that cannot succeed says so at once; a release is dated, numbered and has checksums."""
+"""A build that cannot succeed says so at once; a release is dated and numbered."""
 
 from __future__ import annotations
 
@@ -48,8 +48,7 @@ def test_a_release_changes_only_the_version_of_the_project() -> None:
 def test_the_engine_gets_the_version_of_the_release(tmp_path: Path, monkeypatch) -> None:
     (tmp_path / "CHANGELOG.md").write_text("## 9.8.7 (unreleased)\n")
     projects = [tmp_path / "pyproject.toml", tmp_path / "engine/pyproject.toml"]
-    for folder in ("engine", "dist"):
-        (tmp_path / folder).mkdir()
+    (tmp_path / "engine").mkdir()
     for project in projects:
         project.write_text((ROOT / project.relative_to(tmp_path)).read_text())
     done = subprocess.CompletedProcess([], 0)
@@ -57,15 +56,6 @@ def test_the_engine_gets_the_version_of_the_release(tmp_path: Path, monkeypatch)
     monkeypatch.setattr(release.subprocess, "run", lambda *_, **__: done)
     release.main("9.8.7")
     assert all('\nversion = "9.8.7"\n' in project.read_text() for project in projects)
-
-
-def test_sha256sum_accepts_the_checksums(tmp_path: Path) -> None:
-    (tmp_path / "a.whl").write_bytes(b"a")
-    (tmp_path / "a.tar.gz").write_bytes(b"b")
-    (tmp_path / "SHA256SUMS").write_text(release.checksums(tmp_path))
-    command = ["sha256sum", "--check", "--strict", "SHA256SUMS"]
-    checked = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
-    assert checked.stdout == "a.tar.gz: OK\na.whl: OK\n"
 
 
 @pytest.mark.parametrize("platform", ["linux_x86_64", "manylinux2014_aarch64", "musllinux_1_2_x"])

@@ -40,6 +40,27 @@ async def test_a_wrong_url_is_explained_without_its_password(postgres, database,
     assert "waits up to" not in caplog.text
 
 
+async def test_a_running_worker_takes_a_rotated_password_from_its_passfile(
+    postgres, database, tmp_path
+):
+    postgres.sql("CREATE ROLE site SUPERUSER LOGIN PASSWORD 'first'")
+    (file := tmp_path / "pgpass").write_text("*:*:*:site:first\n")
+    url = f"postgresql://site@127.0.0.1:{postgres.port}/{database}?passfile={file}"
+    file.chmod(0o640)
+    await assert_refused(url, "no password supplied")
+    file.chmod(0o600)
+    await assert_refused(url.replace("site@", "site:other@"), "password authentication failed")
+    async with serf_node("a", state=True, store=url) as node:
+        postgres.sql("ALTER ROLE site PASSWORD 'sec:ond'")
+        postgres.sql(f"SELECT pg_terminate_backend(pid, 60000) {OTHERS}", database)
+        node.state.shared["flag"] = b"on"
+        await until(lambda: any("authentication failed" in it.text for it in node.problems()))
+        file.write_text("*:*:*:site:sec\\:ond\n")
+        await until(lambda: all(each.code != "store" for each in node.problems()))
+    async with serf_node("b", state=True, store=url) as node:
+        assert node.state.shared["flag"] == b"on"
+
+
 async def test_a_role_that_may_not_create_tables_works_after_create_and_grant(postgres, database):
     postgres.sql(f"CREATE ROLE worker LOGIN PASSWORD '{PASSWORD}'")
     postgres.sql("REVOKE CREATE ON SCHEMA public FROM PUBLIC", database)

@@ -135,3 +135,16 @@ async def test_a_server_failure_is_reported_if_no_domain_has_records(serving):
     async with node("a") as a, serving(search=["broken", "test"]):
         with pytest.raises(gossip.JoinError, match=r"cannot be read: .*SERVFAIL"):
             await a.join("dnssrv+web")
+
+
+async def test_a_lack_of_threads_is_an_ordinary_failure_of_the_seed(serving, monkeypatch):
+    def start(_):
+        raise RuntimeError("can't start new thread")
+
+    async with node("a") as a, node("b") as b, serving(srv(a.address.port)):
+        with monkeypatch.context() as patch:
+            patch.setattr("threading.Thread.start", start)
+            with pytest.raises(gossip.JoinError, match="new thread"):
+                await b.join(SEED)
+        await b.join(SEED)
+        assert len(await b.wait_for(2)) == 2

@@ -11,6 +11,7 @@ import pytest
 import gossip
 from ci.docs.settings_page import PAGE, page
 from gossip import blocking
+from gossip._io.env_defaults import _VARIABLES
 from gossip._util.settings_schema import SettingType, declared
 from gossip.config import ConfigFields
 from gossip.node_config import NodeFields
@@ -58,3 +59,8 @@ def test_a_class_derived_from_a_configuration_is_checked_as_well() -> None:
 
 def test_the_page_of_settings_is_up_to_date() -> None:
     assert PAGE.read_text() == page(), "run: python -m ci.docs.settings_page"
+
+
+def test_the_page_marks_the_variables_that_a_node_reads() -> None:
+    marked = {line.split("`")[1] for line in page().splitlines() if "<br>`$GOSSIP_" in line}
+    assert marked == {*_VARIABLES, "advertise", "key", "key_file"}

@@ -185,7 +185,7 @@ async def index():
 
 @pytest.mark.slow
 def test_each_worker_of_the_service_of_the_page_is_a_member(pool: Pool, tmp_path: Path) -> None:
-    (tmp_path / "service.py").write_text(block("docs/web.md", "FastAPI("))
+    (tmp_path / "service.py").write_text(block("docs/web.md", "greet("))
     with pool.program("-m", "uvicorn", "--port", "0", "--workers", "2", "service:app") as server:
         url = url_of(server)
         names = pool.joined(2)

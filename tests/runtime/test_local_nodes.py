@@ -207,7 +207,7 @@ def test_the_fixture_keeps_the_test_of_the_manual_out_of_a_running_server(pytest
     need("fastapi", "httpx")
     test = block("docs/web.md", "gossip_isolated")
     pytester.makepyfile(
-        service=block("docs/web.md", "FastAPI("),
+        service=block("docs/web.md", "greet("),
         test_isolated=test,
         test_not_isolated=test.replace("pytestmark", "unused"),
     )

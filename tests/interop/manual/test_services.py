@@ -135,7 +135,7 @@ async def test_systemd_resolved_finds_a_service():
 @pytest.mark.cell(5, seconds=20)
 async def test_the_workers_of_uvicorn_join_another_machine():
     async with machines("10.0.0.7", "10.0.0.5") as (here, other):
-        here.write("service.py", block("docs/web.md", "FastAPI("))
+        here.write("service.py", block("docs/web.md", "greet("))
         server, request = lines_of(without_pip(block("docs/web.md", "uvicorn --workers")))
         settings = block("docs/production.md", "export GOSSIP_BIND")
         for machine in here, other:

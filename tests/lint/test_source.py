@@ -161,6 +161,8 @@ def run_by_ci() -> set[str]:
     scripts = "".join(
         map(FILES.get, ["ci/run", "ci/scheduled.sh", "ci/by_hand.sh", "bench/peers/build.sh"])
     )
+    scripts += "".join(FILES[path] for path in FILES if path.startswith("ci/cluster/scenarios/"))
+    scripts = scripts.replace("$here", " ci/cluster")
     paths = re.findall(r"([\w/]+\.py)\b", scripts)
     modules = re.findall(r"(?:-m|program \S+) ([\w.]+)", scripts)
     return {rules.module_of(path) for path in paths} | set(modules)

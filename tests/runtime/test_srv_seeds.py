@@ -148,3 +148,11 @@ async def test_a_lack_of_threads_is_an_ordinary_failure_of_the_seed(serving, mon
                 await b.join(SEED)
         await b.join(SEED)
         assert len(await b.wait_for(2)) == 2
+
+
+@pytest.mark.parametrize(("domain", "is_outage"), [("broken", True), ("unknown", False)])
+async def test_only_a_server_failure_counts_as_an_outage(serving, domain, is_outage):
+    async with serving():
+        with pytest.raises(seed_resolver.SeedError) as raised:
+            await seed_resolver.resolve(seed_resolver.parse_seed(f"dnssrv+web.{domain}", 0))
+    assert isinstance(raised.value, seed_resolver.NameServerError) == is_outage

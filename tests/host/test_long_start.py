@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from gossip._host.gunicorn_master import children_of
 from tests.support.processes import need, running
 from tests.support.waiting import fault_lasts, until
 
@@ -36,6 +37,12 @@ node = gossip.ProcessNode()
 def app(environment, respond):
     respond("200 OK", [])
     return []
+""",
+    "slow": """
+import threading
+from wsgi import app, node
+node.get()
+threading.Event().wait(6)
 """,
     "script": """
 import signal
@@ -100,6 +107,8 @@ def assert_no_response(server):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [*SERVERS][:3])
 async def test_workers_outlast_their_masters_timeout_and_then_serve(tmp_path, name):
+    # This starts gunicorn's timeout at the fork, as its releases before 22 do.
+    (tmp_path / "gunicorn.conf.py").write_text("def post_fork(_, worker): worker.notify()")
     async with waiting(tmp_path, SERVERS[name]) as server:
         await fault_lasts(TIMEOUT + 3)
         assert_no_response(server)
@@ -107,6 +116,14 @@ async def test_workers_outlast_their_masters_timeout_and_then_serve(tmp_path, na
         assert server.client.recv(4) == b"HTTP"
         log = server.log()
         assert log.count("Booting worker" if "gunicorn" in name else "Started server") == 2, log
+
+
+@pytest.mark.slow
+async def test_the_wait_does_not_start_gunicorns_timeout_for_a_slow_import(tmp_path):
+    async with waiting(tmp_path, "gunicorn --timeout 3 --bind fd://FD slow:app", 1) as server:
+        (tmp_path / "dns").touch()
+        assert server.client.recv(4) == b"HTTP"
+        assert server.log().count("Booting worker") == 1, server.log()
 
 
 @pytest.mark.parametrize(
@@ -127,6 +144,8 @@ async def test_a_reload_of_waiting_workers_does_not_end_gunicorn(tmp_path, name)
         server.send_signal(signal.SIGHUP)
         await until(lambda: server.log().count("was stopped while it waited") >= 2, every=0.05)
         await until_waiting(server, 4)
+        await until(lambda: len(children_of(server.pid)) <= 2)
+        assert "exited with code" not in server.log()
         assert_no_response(server)
         (tmp_path / "dns").touch()
         assert server.client.recv(4) == b"HTTP"

@@ -26,7 +26,7 @@ func saved(t *testing.T, s *server) (all page) {
 func TestRestoreReplacesKeysAndLocksButKeepsLeads(t *testing.T) {
 	s, end := alone(t, t.TempDir())
 	defer end()
-	mustRequest(t, s, "write", command{Op: "open", Session: "client", Life: 60_000, Of: &consulSession{}})
+	mustRequest(t, s, "write", command{Op: "open", Session: "client", Life: 3_600_000, Of: &consulSession{}})
 	for n := range 4 {
 		one := step{Verb: "set", Key: fmt.Sprint("large/", n), Value: make([]byte, valueMax)}
 		mustRequest(t, s, "write", command{Op: "steps", Steps: []step{one}})
@@ -39,7 +39,7 @@ func TestRestoreReplacesKeysAndLocksButKeepsLeads(t *testing.T) {
 	}
 	mustRequest(t, s, "write", command{Op: "end", Session: "client"})
 	mustRequest(t, s, "write", command{Op: "steps", Steps: []step{{Verb: "delete-tree"}, {Verb: "set", Key: "new"}}})
-	mustRequest(t, s, "write", command{Op: "open", Session: "process", Life: 60_000})
+	mustRequest(t, s, "write", command{Op: "open", Session: "process", Life: 3_600_000})
 	mustRequest(t, s, "write", command{Op: "lock", Lock: "billing", Session: "process", Ticket: 1})
 	newest := s.fsm.newest
 	for n, row := range before.Rows {

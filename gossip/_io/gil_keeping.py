@@ -20,13 +20,7 @@ _PLAIN = socket.socket
 class _Socket(_PLAIN):
     __slots__ = ()
 
-    recv, send = native.recv, native.send
-
-    def recv_into(self, buffer: Any, nbytes: int = 0, flags: int = 0) -> int:
-        view = memoryview(buffer).cast("B")
-        size = len(data := self.recv(nbytes or len(view), flags))
-        view[:size] = data
-        return size
+    recv, recv_into, send = native.recv, native.recv_into, native.send
 
     def dup(self) -> Any:
         """A plain socket, because its owner may want to block."""

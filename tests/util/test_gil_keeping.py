@@ -22,6 +22,14 @@ def test_the_native_calls_give_the_results_and_errors_of_a_socket():
         assert sockets.send(one, memoryview(b"-abc")[1:]) == 3
         assert sockets.is_readable(other.fileno())
         assert [sockets.recv(other, 2), sockets.recv(other, 2)] == [b"ab", b"c"]
+        buffer = bytearray(3)
+        with pytest.raises(BlockingIOError):
+            sockets.recv_into(other, buffer)
+        one.send(b"defg")
+        assert [sockets.recv_into(other, buffer, size) for size in (1, 0)] == [1, 3]
+        assert buffer == b"efg"
+        with pytest.raises(ValueError, match="buffer's 3 bytes"):
+            sockets.recv_into(other, buffer, 4)
         one.close()
         assert sockets.recv(other, 10) == b""
         with pytest.raises(BrokenPipeError):
@@ -36,6 +44,7 @@ def test_a_loop_that_is_never_idle_still_serves_its_sockets_and_other_threads(se
         pair = socket.socketpair()
         (_, writer), (reader, back) = [await asyncio.open_connection(sock=each) for each in pair]
         assert pair[0].recv.__func__ is sockets.recv
+        assert pair[0].recv_into.__func__ is sockets.recv_into
         with writer.get_extra_info("socket").dup() as copy:
             assert type(copy) is socket.socket
         writer.write(data := await asyncio.to_thread(bytes, 1 << 20))

@@ -38,7 +38,8 @@ type cluster struct {
 	mu           sync.Mutex // guards the rest, and all machines, disks and connections
 	machines     []*machine
 	links        [machinesMax][machinesMax]link
-	leader       *machine // the last that was elected
+	leader       *machine // that of leaderTerm, the highest so far
+	leaderTerm   uint64
 	lines        []string // of the engines' logs
 	facts        map[string]string
 	history      []request

@@ -149,6 +149,19 @@ async def test_a_rename_in_two_deploys_finds_the_rows_after_a_withdrawn_canary(w
     assert not await deploys.check()
 
 
+@pytest.mark.parametrize("has_dict", [False, True])
+@once
+async def test_another_kind_of_worker_does_not_keep_a_withdrawn_canary_the_latest(world, has_dict):
+    deploys = await filled(world, URL, shop())
+    base = shop() if has_dict else "import gossip\napp = gossip.App('shop')\n"
+    deploys.workers.remove(await deploys.start(base + function("render", None)))
+    renamed = {"add": "put", "show": "view"}
+    await deploys.stop(await deploys.start(shop(**renamed)))
+    await asyncio.sleep(10)
+    await deploys.roll(shop(**renamed, below=function("add") + function("show")))
+    assert not await deploys.check()
+
+
 @once
 async def test_a_canary_that_has_split_a_dict_finds_its_rows_when_it_returns(world):
     deploys = await filled(world, URL, shop(below=function("wish")))

@@ -46,6 +46,7 @@ async def pool_problems(node: gossip.Node) -> Sequence[gossip.Problem]:
     ]
     return [
         *current,
+        *(node._serf.clock_problems() if isinstance(node, gossip.Node) else ()),
         *_member_problems(node, now),
         *_descriptor_problems(now),
     ]

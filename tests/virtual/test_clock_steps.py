@@ -9,6 +9,10 @@ import pytest
 
 import gossip
 import gossip.sim
+from gossip._admin.pool_problems import pool_problems
+from gossip._admin.workers import Worker, app_problems
+from gossip._runtime.diagnostics.report_request import decode_response, encode_request
+from tests.app.pool import on
 
 HOUR = 3600
 
@@ -34,7 +38,7 @@ def errors(hosts):
 
 
 def reports(host):
-    return [each.text for each in host.node.problems() if each.code == "clock"]
+    return [each.text for each in host.node._serf.clock_problems()]
 
 
 @pytest.mark.parametrize("error", [-3, -300, 2 * HOUR, 18 * HOUR])
@@ -77,6 +81,21 @@ async def test_a_step_is_followed_if_it_leads_to_the_pool_and_reported_if_not(
     await asyncio.sleep(35)
     for host, error in zip(hosts, expected, strict=True):
         assert len(reports(host)) == (host.clock != error)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_step_of_the_whole_pool_reaches_doctor_but_fails_no_health_check(world):
+    async def examine(node):
+        report = decode_response(node._serf._report(encode_request(None)))
+        return [*await pool_problems(node), *app_problems([Worker(node.member(node.name), report)])]
+
+    hosts = await pool_with(world, [0, 0])
+    for host in hosts:
+        host.clock = 8
+    await asyncio.sleep(65)
+    assert not any(each.node.problems() for each in hosts)
+    as_agent, as_worker = await on(SimpleNamespace(host=hosts[0]), examine(hosts[0].node))
+    assert as_agent.code == as_worker.code == "clock"
 
 
 @gossip.sim.test(seeds=1)

@@ -73,7 +73,7 @@ func (s *server) monitorDisk(r *raft.Raft) {
 		s.disk.tick()
 		problem := s.disk.problem()
 		if problem != nil && !wasFailing {
-			s.log.Error("the Raft folder cannot be written", "folder", s.storage.path, "error", problem)
+			s.log.Error("the Raft folder cannot be written: check its disk", "folder", s.storage.path, "error", problem)
 		}
 		wasFailing = problem != nil
 		if problem == errDiskHangs && r.State() == raft.Leader && s.othersCanElect(r, began) {

@@ -38,6 +38,12 @@ type fullDatabase struct{ database }
 func (fullDatabase) StoreLogs([]*raft.Log) error { return syscall.ENOSPC }
 func (fullDatabase) Set(_, _ []byte) error       { return syscall.ENOSPC }
 
+// DeleteRange fails at its last sync.
+func (d fullDatabase) DeleteRange(first, last uint64) error {
+	d.database.DeleteRange(first, last)
+	return syscall.ENOSPC
+}
+
 // fullLog returns a log with two entries, on a disk that has become full.
 func fullLog(t *testing.T, fatal func(error)) *logStore {
 	f, err := openStorage(t.TempDir())
@@ -59,7 +65,10 @@ func TestAFailedWriteEndsTheEngineOnlyIfTheLogHasChanged(t *testing.T) {
 	if l.StoreLog(&raft.Log{Index: 3}) == nil || reason != nil || l.disk.problem() == nil {
 		t.Fatal(reason, l.disk.problem())
 	}
-	l.DeleteRange(2, 2)
+	if l.DeleteRange(2, 2); reason == nil {
+		t.Fatal("Raft goes on after a deletion that only seemed to fail")
+	}
+	reason = nil
 	if l.StoreLog(&raft.Log{Index: 2}); reason == nil {
 		t.Fatal("Raft goes on with an entry that it has deleted")
 	}

@@ -387,6 +387,21 @@ async def test_an_agent_whose_output_is_on_a_full_disk_goes_on(tmp_path: Path, e
 
 
 @pytest.mark.slow
+async def test_an_agent_ends_when_a_parent_closes_the_socket_that_serves_as_its_pipe():
+    reader, output = socket.socketpair()
+    reader.close()
+    with output:
+        options = "agent --name a --bind 127.0.0.1:0 --serve off"
+        a = await asyncio.create_subprocess_exec(*HEARS_HANGUPS, *options.split(), stdout=output)
+    try:
+        assert await a.wait() == 1
+    finally:
+        with suppress(ProcessLookupError):
+            a.kill()
+        await a.wait()
+
+
+@pytest.mark.slow
 async def test_an_agent_whose_journal_has_stopped_goes_on_and_ends_with_code_0(tmp_path):
     log = tmp_path / "a.log"
     options = "agent --name a --bind 127.0.0.1:0 --serve off --log-level info --log-file"
@@ -395,7 +410,9 @@ async def test_an_agent_whose_journal_has_stopped_goes_on_and_ends_with_code_0(t
     with output:
         command = *HEARS_HANGUPS, *options.split(), log
         buffered = os.environ | {"PYTHONUNBUFFERED": ""}
-        a = await asyncio.create_subprocess_exec(*command, stdout=output, env=buffered)
+        a = await asyncio.create_subprocess_exec(
+            *command, stdout=output, stderr=output, env=buffered
+        )
     try:
         await appears(log, "events cannot be printed: Broken pipe")
         a.send_signal(signal.SIGHUP)

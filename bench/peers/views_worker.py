@@ -8,6 +8,7 @@ line when it is ready, and stops with its standard input.
 from __future__ import annotations
 
 import asyncio
+import gc
 import hashlib
 import logging
 import socket
@@ -43,12 +44,16 @@ async def serve(descriptor: str, *seeds: str) -> None:
         await send({"type": "http.response.start", "status": 200, "headers": headers})
         await send({"type": "http.response.body", "body": body})
 
+    config = uvicorn.Config(answer, http="httptools", lifespan="off", log_level="error")
+    config.load()  # as before a lifespan; later, uvicorn's imports would delay the calls
+    # Otherwise a few imported objects decide whether Python's first full collection, of about
+    # 30 ms, falls into the measured deploy.
+    gc.collect()
     async with AsyncExitStack() as stack:
         if seeds:
             node = gossip.Node(bind="127.0.0.1:0", seeds=seeds, key=KEY)
             await stack.enter_async_context(node)
             await stack.enter_async_context(site.run(node))
-        config = uvicorn.Config(answer, http="httptools", lifespan="off", log_level="error")
         server, loop = uvicorn.Server(config), asyncio.get_running_loop()
 
         def stop() -> None:

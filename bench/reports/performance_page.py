@@ -31,7 +31,7 @@ SHOWN = (
     *("record_memory", "record_join", "look_alive", "look_pick", "look_owner"),
     *("request_thread", "request_concurrent", "routing_*", "function_grpc"),
     *("call_int*", "blocking_call", "blocking_owner_busy", "store_folder_*", "store_postgres_48"),
-    *("echo_*b_tls_*", "fresh_*", "idle_websockets_10000"),
+    *("echo_*b_tls_*", "echo_1mb_bytes_*_grpc", "fresh_*", "idle_websockets_10000"),
     *("changed_find", "first_request_*", "deploy_p99_entries"),
     *("cache_hit", "limit_busy", "limit_new", "dns_*", "node_start"),
 )

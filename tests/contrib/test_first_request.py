@@ -19,6 +19,7 @@ from gossip.catalog.table import Catalog
 from gossip.contrib.aiohttp import middleware
 from gossip.contrib.httpx import AsyncTransport, Transport
 from tests.support.catalog_nodes import SECONDS_MAX, node
+from tests.support.processes import need
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.sockets
@@ -200,4 +201,5 @@ with gossip.blocking.Node(bind="127.0.0.1:0", state=True) as node:
 
 @pytest.mark.slow
 def test_the_first_requests_of_greenlets_find_their_instances():
+    need("gevent")
     subprocess.run([sys.executable, "-P", "-c", GREENLETS], check=True, timeout=120)

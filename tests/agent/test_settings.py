@@ -282,12 +282,6 @@ def test_a_file_is_read_by_what_it_holds(tmp_path: Path) -> None:
     assert "serf.conf is not read" in two
 
 
-def test_secrets_beside_the_configuration_cause_no_warning(tmp_path: Path) -> None:
-    for name in "gossip.key", "web.token":
-        saved(tmp_path, "secret", name)
-    assert not load_settings({}, (), [str(tmp_path)], environment={}).warnings
-
-
 @pytest.mark.parametrize(
     ("text", "said"),
     [

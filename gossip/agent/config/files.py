@@ -26,7 +26,6 @@ HCL_2_SIZE_MAX = 1 << 16
 """Longer files are parsed only as HCL 1, because the HCL 2 parser would take many seconds."""
 
 _TOO_DEEP = "is nested too deeply"
-_SECRETS = ".key", ".token"  # such files often lie beside the configuration, and flags name them
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +87,7 @@ def read_all(
         diagnostics.warnings += (
             f"{path} is not read, because its name does not end in .json, .hcl or .toml"
             for path in inside
-            if path.suffix.lower() not in (*_READERS, *_SECRETS) and not path.name.startswith(".")
+            if path.suffix.lower() not in _READERS and not path.name.startswith(".")
         )
     for path in paths:
         try:

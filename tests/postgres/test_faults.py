@@ -43,19 +43,21 @@ async def test_a_wrong_url_is_explained_without_its_password(postgres, database,
 async def test_a_running_worker_takes_a_rotated_password_from_its_passfile(
     postgres, database, tmp_path
 ):
-    postgres.sql("CREATE ROLE site SUPERUSER LOGIN PASSWORD 'first'")
-    (file := tmp_path / "pgpass").write_text("*:*:*:site:first\n")
-    url = f"postgresql://site@127.0.0.1:{postgres.port}/{database}?passfile={file}"
+    postgres.sql("CREATE ROLE rotated SUPERUSER LOGIN PASSWORD 'first'")
+    (file := tmp_path / "pgpass").write_text("*:*:*:rotated:first\n")
+    url = f"postgresql://rotated@127.0.0.1:{postgres.port}/{database}?passfile={file}"
     file.chmod(0o640)
     await assert_refused(url, "no password supplied")
     file.chmod(0o600)
-    await assert_refused(url.replace("site@", "site:other@"), "password authentication failed")
+    await assert_refused(
+        url.replace("rotated@", "rotated:other@"), "password authentication failed"
+    )
     async with serf_node("a", state=True, store=url) as node:
-        postgres.sql("ALTER ROLE site PASSWORD 'sec:ond'")
+        postgres.sql("ALTER ROLE rotated PASSWORD 'sec:ond'")
         postgres.sql(f"SELECT pg_terminate_backend(pid, 60000) {OTHERS}", database)
         node.state.shared["flag"] = b"on"
         await until(lambda: any("authentication failed" in it.text for it in node.problems()))
-        file.write_text("*:*:*:site:sec\\:ond\n")
+        file.write_text("*:*:*:rotated:sec\\:ond\n")
         await until(lambda: all(each.code != "store" for each in node.problems()))
     async with serf_node("b", state=True, store=url) as node:
         assert node.state.shared["flag"] == b"on"

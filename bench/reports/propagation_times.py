@@ -32,8 +32,11 @@ PICTURE = ROOT / "docs/internals/pictures/news.svg"
 BEGIN, END = "<!-- news: begin -->", "<!-- news: end -->"
 ALONE = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 PATIENCE = 120.0
-PACE = 1.0
-"""Seconds from one piece of news to the next, so that both kinds of pools tell as much."""
+PACE = 1.03
+"""Seconds from one piece of news to the next, so that both kinds of pools tell as much.
+
+Serf gossips every 200 ms. With a multiple of that interval, all samples would wait equally long for
+the next round, and a run's median would be anything from 0 to 200 ms."""
 SCALE = os.sysconf("SC_CLK_TCK")
 
 SERF, OURS = "serf agent", "gossip agent"

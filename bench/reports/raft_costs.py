@@ -16,7 +16,7 @@ from statistics import median
 
 from bench.support import manual
 from tests.interop.engine.pool import Member, Pool, pool
-from tests.interop.lab.releases import NINTH
+from tests.interop.lab.releases import COMMITS
 
 MEMBERS, ROUNDS, REQUESTS, IDLE_SECONDS = 30, 5, 300, 6.0
 ROWS = (
@@ -56,8 +56,8 @@ async def measure(leader: Member) -> list[float]:
 
 
 async def compare() -> str:
-    async with pool(3, release=NINTH) as old, pool(3) as new:
-        leaders = await leader_of_full(old, NINTH), await leader_of_full(new, None)
+    async with pool(3, release=COMMITS["0.9.0"]) as old, pool(3) as new:
+        leaders = await leader_of_full(old, COMMITS["0.9.0"]), await leader_of_full(new, None)
         rounds = [[await measure(each) for each in leaders] for _ in range(ROUNDS)]
     rows = []
     for row, name in enumerate(ROWS):

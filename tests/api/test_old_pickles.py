@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 import gossip
+from tests.interop.lab.releases import COMMITS
 from tests.support.release_pickles import labelled, public_dataclasses
 
 FOLDER = Path(__file__).parents[1] / "vectors/pickles"
-RELEASES = "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"
 
 
 def stored(release):
@@ -27,7 +27,7 @@ def default_of(field):
     return field.default_factory() if has_factory else field.default
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", COMMITS)
 def test_each_field_of_each_public_class_gets_its_own_value_or_its_default(release):
     classes = stored(release)["classes"]
     assert "gossip.Member" in classes
@@ -50,7 +50,7 @@ def test_pickles_of_this_release_load_whole():
             assert field.name == "answer" or getattr(value, field.name) == {field.name: ""}, name
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", COMMITS)
 def test_values_of_a_running_node_can_be_used(release):
     values = pickle.loads(b64decode(stored(release)["real"]))
     member, joined, *instances = values

@@ -9,7 +9,7 @@ import pytest
 
 import gossip
 from tests.interop.lab.addresses import Network
-from tests.interop.lab.releases import KEY, START_SECONDS, THIRD, Node
+from tests.interop.lab.releases import COMMITS, KEY, START_SECONDS, Node
 from tests.support.waiting import repeat, until
 
 ROOMS = [f"room-{number}" for number in range(40)]
@@ -40,7 +40,12 @@ async def test_an_app_keeps_its_entries_while_its_pool_is_upgraded_and_back():
         seed, old, counts = network.host(1), [], Counter()
 
         async def start_old(number):
-            node = Node(f"n{number}", network.host(number), release=THIRD, seeds=[seed][: len(old)])
+            node = Node(
+                f"n{number}",
+                network.host(number),
+                release=COMMITS["0.3.0"],
+                seeds=[seed][: len(old)],
+            )
             node.settings["topics"] = True
             old.append(await stack.enter_async_context(node))
 

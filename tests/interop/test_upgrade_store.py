@@ -10,16 +10,7 @@ import pytest
 
 from tests.interop.lab.addresses import Network
 from tests.interop.lab.child import Child
-from tests.interop.lab.releases import (
-    COMPLAINTS,
-    EIGHTH,
-    FIFTH,
-    NINTH,
-    SEVENTH,
-    SIXTH,
-    START_SECONDS,
-    site_of,
-)
+from tests.interop.lab.releases import COMPLAINTS, START_SECONDS, since, site_of
 from tests.support.postgres import Postgres
 from tests.support.waiting import until
 
@@ -30,7 +21,7 @@ LIMIT = 10
 pytestmark = [
     pytest.mark.cell(processes=3, seconds=20),
     pytest.mark.parametrize("engine", ["folder", "postgresql"]),
-    pytest.mark.parametrize("release", [FIFTH, SIXTH, SEVENTH, EIGHTH, NINTH]),
+    pytest.mark.parametrize("release", since("0.5.0")),
 ]
 
 

@@ -6,12 +6,12 @@ from contextlib import AsyncExitStack
 import pytest
 
 from tests.interop.lab.addresses import Network
-from tests.interop.lab.releases import KEY, SIXTH, SPREAD, START_SECONDS, Node
+from tests.interop.lab.releases import COMMITS, KEY, SPREAD, START_SECONDS, Node
 from tests.interop.lab.serf import SerfAgent
 
 
 @pytest.mark.cell(processes=5, seconds=20)
-@pytest.mark.parametrize("release", [SIXTH])
+@pytest.mark.parametrize("release", [COMMITS["0.6.0"]])
 async def test_members_without_the_transport_get_udp_notice_nothing_and_are_named(release):
     async with AsyncExitStack() as stack:
         network = Network()

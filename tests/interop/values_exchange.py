@@ -12,13 +12,13 @@ from gossip._app import limits
 from gossip._app.values.annotations import Late
 from gossip._app.values.codec import Codec
 from tests.app.drawn_values import Shapes, exactly
-from tests.interop.lab.releases import FOURTH, RELEASED
+from tests.interop.lab.releases import COMMITS, RELEASED
 
 
 def released_module(name):
     """The codec of 0.4.0 is pure Python, and needs only one more limit than today's package has."""
     limits.TUPLE_DEPTH_MAX = 16
-    path = RELEASED / FOURTH / f"gossip/_app/{name}.py"
+    path = RELEASED / COMMITS["0.4.0"] / f"gossip/_app/{name}.py"
     spec = importlib.util.spec_from_file_location(f"gossip._app.{name}", path)
     module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)

@@ -2,7 +2,7 @@
 
 After a release, with its build in SITE:
 
-    PYTHONPATH=SITE python -P tests/support/release_pickles.py > tests/vectors/pickles/0.10.0.json
+    PYTHONPATH=SITE python -P tests/support/release_pickles.py > tests/vectors/pickles/VERSION.json
 """
 
 from __future__ import annotations

@@ -99,7 +99,7 @@ class StoredRecords:
                     await self._remove_outdated()
                     self._outdated, self._hour = outdated, 0
                 await self._save_changes()
-                if (now := int(time.time())) // 3600 != self._hour:
+                if (now := int(clock.wall())) // 3600 != self._hour:
                     await self._prune(await self._count_hour(hours, now))
                     self._hour = now // 3600
 
@@ -153,7 +153,7 @@ class StoredRecords:
     async def _remove_outdated(self) -> None:
         """Moves the rows aside that the core has dropped. It fetches the valid ones again."""
         why = "the pool ran for over two days without the store, and may have deleted the record"
-        before = (time.time() - limits.STATE_FILE_SECONDS) * 1000
+        before = (clock.wall() - limits.STATE_FILE_SECONDS) * 1000
         async for page in self._store.scan(_SPACE):
             for row in page:
                 if row.mark != _DELETED and row.used < before and not self._has(row.key):

@@ -1,0 +1,46 @@
+"""An application's test may replace `time.time` with a mock that has only a few values."""
+
+import asyncio
+import sys
+import time
+from unittest import mock
+
+import pytest
+
+import gossip
+import gossip.sim
+from tests.support.waiting import fault_lasts
+
+
+@pytest.mark.parametrize("storage", [None, "store", "state_path"])
+@gossip.sim.test(seeds=1)
+async def test_idle_workers_do_not_call_time_time(world, tmp_path, storage):
+    started = []
+    callers = set()
+
+    async def worker(name):
+        app = gossip.App("site")
+        app.limit("logins", 5, per=60)
+
+        @app.function(handover={}, handover_type=dict[str, int])
+        async def count(page: str) -> None:
+            pass
+
+        settings = {storage: str(tmp_path / storage)} if storage else {}
+        if storage == "state_path":
+            settings[storage] += name
+        async with gossip.Node(name, state=True, topics=True, **settings) as node, app.run(node):
+            started.append(name)
+            await asyncio.Event().wait()
+
+    def record_caller():
+        callers.add(sys._getframe(1).f_code.co_qualname)
+        return time.time_ns() / 1e9
+
+    for name in "ab":
+        world.start(worker, name)
+    await world.until(lambda: len(started) == 2)
+    await fault_lasts(10)
+    with mock.patch("time.time", record_caller):
+        await fault_lasts(120)
+    assert not callers

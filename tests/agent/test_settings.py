@@ -174,7 +174,7 @@ def test_the_json_of_a_serf_agent_is_understood(tmp_path: Path) -> None:
 def test_keys_that_mean_nothing_here_are_a_warning(tmp_path: Path) -> None:
     text = '{\n "bind_addr": "127.0.0.1",\n "statsd_addr": "x",\n "bootstrap": true\n}'
     settings = read(saved(tmp_path, text, "c.json"))
-    assert settings.values == {"bind": "127.0.0.1"}
+    assert settings.values == {"bind": "127.0.0.1", "raft_preferred": True}  # as it bootstraps
     one, two = settings.warnings
     assert "c.json, line 3: statsd_addr does nothing here: metrics_addr serves Prometheus" in one
     assert "c.json, line 4: bootstrap does nothing here" in two

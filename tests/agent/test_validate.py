@@ -114,3 +114,24 @@ def test_the_options_that_its_messages_advise_are_accepted(tmp_path) -> None:
         assert option in runner.invoke(main, arguments).output
         arguments += [option, str(key)]
     assert runner.invoke(main, arguments).output.strip() == NO_FAULT
+
+
+@pytest.mark.parametrize(
+    ("given", "role"),
+    [
+        ({}, "fallback"),
+        ({"server": False}, "fallback"),
+        ({"server": True}, "server"),
+        ({"bootstrap_expect": 3}, "server"),
+        ({"server": True, "raft_voter": False}, "client"),
+    ],
+)
+def test_it_says_which_role_in_a_raft_group_the_files_give(validate, given, role):
+    code, output = validate({"datacenter": "dc1", "bind_addr": "127.0.0.1", **given})
+    assert code == 0
+    assert f"With --raft, the agent is a {role}:" in output
+    assert output.splitlines()[-1] == NO_FAULT
+
+
+def test_it_names_no_role_for_files_that_give_none(validate):
+    assert "the agent is" not in validate({"service": {"name": "web", "port": 80}})[1]

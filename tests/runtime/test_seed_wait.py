@@ -107,6 +107,36 @@ async def test_a_name_without_addresses_counts_as_a_silent_seed(world, monkeypat
     assert await pods.until_started("new", within=WAIT + 3) >= WAIT
 
 
+@pytest.mark.parametrize(
+    ("seeds", "starts"),
+    [
+        (["own", "other", "retired"], True),
+        (["web.1/other:7946", "web.2/dns+retired"], True),
+        ([lambda: ["other", "retired"]], True),
+        (["own", "retired"], False),
+        (["other.example", "retired"], False),
+        (["other", "retired", "retired.example"], False),
+    ],
+)
+@gossip.sim.test(seeds=1)
+async def test_a_failed_short_name_is_no_outage_if_that_of_another_machine_resolves(
+    world, monkeypatch, seeds, starts
+):
+    async def lookup_as_systemd_resolved(name):
+        if name.startswith("retired"):
+            raise socket.gaierror(socket.EAI_AGAIN, "a temporary failure")
+        return [(own if name == "own" else other).address]
+
+    pods = Pods(world, monkeypatch)
+    world.crash(other := await pods.run("other"))
+    monkeypatch.setattr(seed_resolver, "lookup", lookup_as_systemd_resolved)
+    own = pods.start("new", seeds=seeds)
+    await fault_lasts(WAIT - 1)
+    assert "new" not in pods.started
+    await fault_lasts(2 * WAIT)
+    assert ("new" in pods.started) == starts
+
+
 @gossip.sim.test(seeds=2)
 async def test_a_silent_seed_does_not_delay_a_pod_that_reaches_its_pool(world, monkeypatch):
     pods = Pods(world, monkeypatch)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import ipaddress
+import math
 import random
 import socket
 from collections.abc import Callable, Iterable, Sequence
 
 from gossip._native.sim import Engine
+from gossip._virtual.bandwidth import QUANTUM_SECONDS, Bandwidth
 from gossip._virtual.host import CURRENT_PROCESS, Host
 from gossip.errors import ArgumentError
 
@@ -15,6 +17,8 @@ SECOND = 1_000_000_000
 NODES_MAX = 1024
 SIDES_MAX = 64
 LOOPBACK_DELAY = 1e-5
+BANDWIDTH_MIN = 10_000  # in bits a second; a lower number was probably meant as Mbit/s
+SEND_BUFFER_MAX = 4 << 20  # net.ipv4.tcp_wmem
 
 
 class Network:
@@ -36,7 +40,8 @@ class Network:
         self._blocked: dict[tuple[Host, Host], bool] = {}
         self._delay = (0.0001, 0.001)
         self.on_change: Callable[[], None] = lambda: None  # hosts may have been cut off
-        self.set(0, self._delay, 0)
+        self.bandwidth = Bandwidth()
+        self.set(0, self._delay, 0, None)
 
     # Machines.
 
@@ -86,13 +91,26 @@ class Network:
 
     # Faults.
 
-    def set(self, loss: float, delay: tuple[float, float] | None, duplicates: float) -> None:
+    def set(
+        self,
+        loss: float,
+        delay: tuple[float, float] | None,
+        duplicates: float,
+        bandwidth: float | None,
+    ) -> None:
         if not (0 <= loss <= 1 and 0 <= duplicates <= 1):
             raise ArgumentError("loss and duplicates are fractions of all packets, from 0 to 1")
         if delay is not None and not 0 <= delay[0] <= delay[1]:
             raise ArgumentError(
                 f"delay must be the shortest and the longest delay in seconds, not {delay}"
             )
+        if bandwidth is not None:
+            if not bandwidth > BANDWIDTH_MIN:
+                raise ArgumentError(
+                    f"bandwidth must be more than {BANDWIDTH_MIN} bits a second, such as 100e6 for "
+                    f"100 Mbit/s, not {bandwidth}"
+                )
+            self.bandwidth.bytes_per_second = bandwidth / 8
         self._loss, self._delay = loss, delay or self._delay
         self.engine.network(loss=loss, duplicates=duplicates)
         low, high = (round(seconds * SECOND) for seconds in self._delay)
@@ -152,6 +170,14 @@ class Network:
 
     def loses(self, source: Host, target: Host) -> bool:
         return source is not target and self.random.random() < self._loss
+
+    @property
+    def bandwidth_delay_product(self) -> int:
+        """The bytes that one connection needs in flight to fill a link; 0 without a bandwidth."""
+        rate = self.bandwidth.bytes_per_second
+        if rate == math.inf:
+            return 0
+        return round(min(rate * 2 * (self._delay[1] + QUANTUM_SECONDS), SEND_BUFFER_MAX))
 
     def delay(self, source: Host, target: Host) -> float:
         return LOOPBACK_DELAY if source is target else self.random.uniform(*self._delay)

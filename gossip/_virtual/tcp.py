@@ -1,9 +1,9 @@
 """Simulated TCP for the programs of a world: bytes arrive in order after a delay, or not at all.
 
 A lost segment is retransmitted with exponential backoff, as on Linux, until the connection times
-out. Keep-alive probes are sent only while the peer is cut off or has lost power. Congestion and
-segment sizes are not modeled. The classes here have the methods of `socket.socket` that asyncio's
-transports and servers call.
+out. Keep-alive probes are sent only while the peer is cut off or has lost power. Congestion control
+and segment sizes are not modeled. The classes here have the methods of `socket.socket` that
+asyncio's transports and servers call.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from typing import Any, cast
 
 from gossip._io.tcp import TCP_KEEPIDLE
 from gossip._io.tcp_state import TCP_INFO
+from gossip._virtual.bandwidth import Segment
 from gossip._virtual.host import CURRENT_PROCESS, SYSTEM_CONTEXT, Host, Process
 from gossip._virtual.network import Network
 from gossip.members import Address
@@ -35,7 +36,6 @@ WINDOW = 256 << 10  # unread bytes at which a socket accepts no more
 WILDCARDS = ("0.0.0.0", "::")
 
 END, RESET = "end", "reset"
-Segment = bytes | str
 Accept = Callable[["Connection"], None]
 NO_LINGER = struct.pack("ii", 1, 0)
 
@@ -143,7 +143,7 @@ class Connection(Socket):
         self._error = 0  # the errno that has ended the connection
         self._sent_end = self._sent_reset = self._got_end = self._closed = False
         self.reader = Watch(self._process, lambda: self._arrived or self._got_end or self._error)
-        self.writer = Watch(self._process, lambda: self._unread < WINDOW or self._error)
+        self.writer = Watch(self._process, lambda: self._room() > 0 or self._error)
         self.transport: Transport | None = None
         self._process.cleanups[self._process_ended] = ports.connections[self] = None
 
@@ -171,12 +171,20 @@ class Connection(Socket):
     def send(self, data: bytes | bytearray | memoryview) -> int:
         if self._error or self._sent_end:
             raise os_error(self._error or errno.EPIPE)
-        if self._unread >= WINDOW:
+        if (room := self._room()) <= 0:
             raise os_error(errno.EAGAIN)
-        segment = bytes(memoryview(data).cast("B")[: WINDOW - self._unread])
+        segment = bytes(memoryview(data).cast("B")[:room])
         self._unread += len(segment)
         self._send(segment)
         return len(segment)
+
+    def queued_bytes(self) -> int:
+        """How much waits for the link's bandwidth."""
+        return self._network.bandwidth.queued_bytes(self._enqueue)
+
+    def _room(self) -> int:
+        """As on Linux, the window grows until it fills a long, fast link."""
+        return max(WINDOW, self._network.bandwidth_delay_product) - self._unread
 
     def sendmsg(self, buffers: Iterable[memoryview]) -> int:
         return self.send(b"".join(buffer[:WINDOW] for buffer in _up_to(WINDOW, buffers)))
@@ -223,14 +231,21 @@ class Connection(Socket):
     # The OS side: transmission and arrival.
 
     def _send(self, segment: Segment) -> None:
+        self._network.bandwidth.send(self._host, self.peer._host, segment, self._enqueue)
+
+    def _enqueue(self, segment: Segment) -> None:
         self._unsent.append(segment)
         if len(self._unsent) == 1:
             if not self._probing:  # keep-alive probes would have been acknowledged until now
                 self._last_ack = self._loop.time()
             self._transmit(0)
 
-    def _send_reset(self) -> None:
+    def _discard_unsent(self) -> None:
         self._unsent.clear()
+        self._network.bandwidth.discard(self._enqueue)
+
+    def _send_reset(self) -> None:
+        self._discard_unsent()
         self._sent_reset = True
         self._send(RESET)
 
@@ -298,7 +313,7 @@ class Connection(Socket):
 
     def _break(self, error: int) -> None:
         self._error = error
-        self._unsent.clear()
+        self._discard_unsent()
         self.reader.check()
         self.writer.check()
 

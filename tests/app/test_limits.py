@@ -367,7 +367,7 @@ async def test_using_up_a_key_ends_as_soon_as_nothing_is_left(world, monkeypatch
     await on(worker, running.takes.take(rate, "ada", 7, running.app.bridge.run))
     for used, expected in (7, [3]), (10, [1]), (4, [6, 1]):
         costs.clear()
-        assert await on(worker, running.takes._use_up(rate, hash_key(0, "ada"), used)) == 10
+        assert await on(worker, running.takes._use_up(rate, hash_key(0, "ada"), used, 0)) == 10
         assert costs == expected
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 import gossip
 from tests.app.limit_history import cause, settled
+from tests.app.pool import Pool
 
 WORKERS = 3
 RATE = 40  # takes a second in each worker
@@ -63,10 +64,11 @@ class BusyKey:
                 take.result = await limit.take(cost=cost)
         take.ended = time.monotonic()
 
-    async def play(self, pool, fault=None):
+    async def play(self, world, fault=None, declare=None):
+        self.pool = pool = Pool(world, declare or self.declare)
         await pool.add(WORKERS)
         await settled(pool)
-        pool.world.network(
+        world.network(
             delay=(self.rtt / 2 * (1 - self.jitter), self.rtt / 2 * (1 + self.jitter)),
             loss=random.choice([0, 0.05]),
             duplicates=random.choice([0, 0.1]),

@@ -6,7 +6,6 @@ import time
 from collections import defaultdict
 
 import gossip
-from gossip._app.rate_limit import feature as rate_limits
 from tests.app.pool import Pool, on
 
 FAULTS = ["join", "restart", "reload", "kill", "power cut", "freeze", "cut off"]
@@ -111,7 +110,9 @@ async def settled(pool):
     """One fault at a time: the next comes when all workers have synced with each other."""
 
     def synced(worker):
-        owners = worker.app._features.running(rate_limits.RateLimits)._owners
+        # By name, because the app of an earlier release has classes of its own.
+        features = {kind.__name__: it for kind, it in worker.node._apps["test"].features.items()}
+        owners = features["RateLimits"]._owners
         is_idle = owners.settled and not owners.waits and owners._releases.is_done
         return is_idle and owners.view.roles.keys() == pool.workers.keys()
 

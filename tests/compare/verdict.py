@@ -21,6 +21,8 @@ NOISE = {
     "failed takes": 2,
     "failed writes": 2,
     "failed reads": 2,
+    "failed small calls": 2,
+    "failed large calls": 2,
     "lost writes": 0.25,
     "lost messages": 0.25,
     "slots run twice": 0.5,

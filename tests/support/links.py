@@ -84,6 +84,9 @@ class Host:
                 route add 10.77.0.0/24 dev eth0 congctl cubic"""
             subprocess.run(["ip", "-batch", "-"], input=commands, text=True, check=True)
         self.prefix = ["nsenter", f"--net=/proc/{os.getpid()}/fd/{self._namespace}"]
+        # Nodes take their default names from the host's name.
+        named = f'hostname host-{address.rpartition(".")[2]} && exec "$@"'
+        self.prefix += ["unshare", "--uts", "sh", "-c", named, "sh"]
 
     def _open(self, path, flags):
         descriptor = os.open(path, flags)

@@ -42,3 +42,11 @@ def stall(seconds):
 async def fault_lasts(seconds):
     """Lets a partition, a pause or another fault go on, where its duration is what is tested."""
     await asyncio.sleep(seconds)
+
+
+def at_rate(rate, seconds):
+    """Yields `rate` rising numbers a second, for a load that does not wait for its responses."""
+    began = time.monotonic()
+    for number in range(rate * seconds):
+        time.sleep(max(0, began + number / rate - time.monotonic()))
+        yield number

@@ -103,10 +103,10 @@ def test_upgraded_workers_admit_each_request_and_no_count_is_wrong(release, tmp_
     workers = []
     with Network(rtt=0.03, mbit=100) as network, ThreadPoolExecutor(3 * RATE) as threads:
         hosts = [network.host() for _ in range(3)]
-        seeds = ",".join(host.address for host in hosts)
         load = Load(threads)
         for port, version in enumerate([release, None, release], 8000):
             for host in hosts:
+                seeds = ",".join(each.address for each in hosts[: len(workers) or 1])
                 workers.append(Worker(host, port, version, tmp_path, seeds))
                 load.add(workers[-1])
                 if len(load.workers) > len(hosts):

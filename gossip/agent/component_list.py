@@ -9,7 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import gossip
 from gossip._util.text import one_line
 from gossip.agent.component import Component, Context
-from gossip.agent.components.catalog import CatalogComponent, RaftComponent
+from gossip.agent.components.catalog import CatalogComponent, CheckGraceComponent, RaftComponent
 from gossip.agent.components.connect_ca import ConnectCAComponent
 from gossip.agent.components.dns import DNSComponent
 from gossip.agent.components.event_handlers import EventHandlersComponent
@@ -44,6 +44,7 @@ INNER_COMPONENTS: tuple[type[Component], ...] = (
     RaftComponent,
     DNSComponent,
     HTTPComponent,
+    CheckGraceComponent,
     GatewayComponent,
 )
 

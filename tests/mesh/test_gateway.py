@@ -180,7 +180,7 @@ async def test_a_first_message_that_names_no_service_goes_nowhere(caplog) -> Non
     async with agent() as a, gateway(a) as gate:
         for data in (*map(first_message, hosts), b"GET / HTTP/1.0\r\n\r\n"):
             assert await answer_to(gate.address, data) == b""
-        assert list(gate._cache) == ["catalog/datacenters"]
+        assert list(gate._cache._responses) == ["catalog/datacenters"]
     assert logged(caplog, "it names no service") == 1
     assert logged(caplog, "it does not speak TLS") == 1
 

@@ -14,7 +14,7 @@ AWAITED = re.compile(
     r"|consensus/(?:blocking|engine_process|group)"
     r"|_runtime/(?:diagnostics/remote_probe|drivers/(?:loop_thread|streams))"
     r"|_runtime/join/(?:joiner|direct_leave|local_join|retry_join)"
-    r"|servers/http/(?:endpoints/(?:failover|snapshot)|wan/forwarder))\.py"
+    r"|servers/http/(?:endpoints/(?:failover|snapshot)|wan/(?:connection_pool|forwarder)))\.py"
 )
 
 

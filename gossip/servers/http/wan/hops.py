@@ -30,6 +30,8 @@ class WanForwarder(Forwarder):
     port in a tag."""
 
     purpose = "wan"
+    extends_timeouts = True
+    keep_seconds = 3600.0  # the remote server closes an idle connection a little later
     _order: Sequence[str] = ()
 
     def __init__(self, node: gossip.Node, datacenter: str, lan_node: gossip.Node) -> None:

@@ -1,0 +1,132 @@
+"""Which connections to a gateway are reused, and which stay open."""
+
+import asyncio
+from contextlib import asynccontextmanager, suppress
+from types import SimpleNamespace
+
+import aiohttp
+import pytest
+
+import gossip
+from gossip.servers.http.wan import connection_pool
+from tests.support.waiting import until
+
+HOUR = 3600
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    clock = SimpleNamespace(now=0)
+    monkeypatch.setattr(connection_pool, "monotonic", lambda: clock.now)
+    monkeypatch.setattr(connection_pool, "IDLE_SECONDS", 0.01)
+    return clock
+
+
+class Gateway:
+    """Answers each request with the number of its connection, if that is in `answering`."""
+
+    def __init__(self):
+        self.pool = connection_pool.ConnectionPool(None, HOUR)
+        self.accepted = 0
+        self.open = set()
+        self.answering = range(100)
+        self.garbled = ()
+        self.asked = []
+
+    async def serve(self, reader, writer):
+        number = self.accepted
+        self.accepted += 1
+        self.open.add(number)
+        with suppress(EOFError, ConnectionError):
+            while await reader.readuntil(b"\r\n\r\n"):
+                self.asked.append(number)
+                if number in self.garbled:
+                    writer.write(b"no HTTP\r\n\r\n")
+                elif number in self.answering:
+                    writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n%2d" % number)
+        writer.close()
+        self.open.remove(number)
+
+    async def send(self, session):
+        return await session.get(f"http://{self.address}")
+
+    async def read(self, is_blocking=False):
+        async with self.pool.read(self.address, self.send, is_blocking=is_blocking) as response:
+            return int(await response.read())
+
+
+@asynccontextmanager
+async def used_gateway():
+    """Its connection 0 is idle."""
+    gateway = Gateway()
+    gateway.server = await asyncio.start_server(gateway.serve, "127.0.0.1", 0)
+    gateway.address = gossip.Address(*gateway.server.sockets[0].getsockname())
+    async with gateway.server:
+        try:
+            assert await gateway.read() == 0
+            yield gateway
+        finally:
+            await gateway.pool.close()
+        await until(lambda: not gateway.open)
+
+
+async def test_one_connection_of_a_burst_stays_open_for_an_hour(clock):
+    async with used_gateway() as gateway:
+        assert {*await asyncio.gather(*(gateway.read() for _ in range(5)))} == {*range(5)}
+        clock.now += HOUR - 1
+        await until(lambda: len(gateway.open) == 1)
+        [kept] = gateway.answering = [*gateway.open]
+        assert await gateway.read() == kept
+        clock.now += HOUR + 1
+        await until(lambda: not gateway.open)
+
+
+async def test_a_recent_connection_is_used_alone(clock):
+    async with used_gateway() as gateway:
+        assert [await gateway.read(), await gateway.read(is_blocking=True)] == [0, 0]
+        assert gateway.accepted == 1
+
+
+@pytest.mark.parametrize("garbled", [(), (0,)], ids=["silent", "broken"])
+async def test_a_new_connection_replaces_an_old_one_that_does_not_work(clock, garbled):
+    async with used_gateway() as gateway:
+        clock.now += 60
+        gateway.answering = [1]
+        gateway.garbled = garbled
+        assert [await gateway.read(), await gateway.read()] == [1, 1]
+        await until(lambda: gateway.open == {1})
+
+
+async def test_a_read_does_not_wait_for_the_old_connection_to_a_lost_gateway(clock):
+    async with used_gateway() as gateway:
+        clock.now += 60
+        gateway.answering = ()
+        gateway.server.close()
+        with pytest.raises(aiohttp.ClientConnectorError):
+            await gateway.read()
+        await until(lambda: not gateway.open)
+
+
+async def test_a_cancelled_read_closes_both_of_its_connections(clock):
+    async with used_gateway() as gateway:
+        clock.now += 60
+        gateway.answering = ()
+        reading = asyncio.create_task(gateway.read())
+        await until(lambda: 1 in gateway.asked)
+        reading.cancel()
+        await until(lambda: not gateway.open and not gateway.pool._open)
+
+
+async def test_blocking_queries_leave_an_old_connection_to_other_reads(clock):
+    async with used_gateway() as gateway:
+        clock.now += 60
+        await gateway.read(is_blocking=True)
+        assert gateway.asked == [0, 1]
+
+
+async def test_each_write_has_a_new_connection(clock):
+    async with used_gateway() as gateway:
+        for number in 1, 2:
+            async with gateway.pool.write(gateway.send) as response:
+                assert int(await response.read()) == number
+        await until(lambda: gateway.open == {0})

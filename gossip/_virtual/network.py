@@ -105,10 +105,10 @@ class Network:
                 f"delay must be the shortest and the longest delay in seconds, not {delay}"
             )
         if bandwidth is not None:
-            if not bandwidth > BANDWIDTH_MIN:
+            if not (isinstance(bandwidth, int | float) and bandwidth > BANDWIDTH_MIN):
                 raise ArgumentError(
                     f"bandwidth must be more than {BANDWIDTH_MIN} bits a second, such as 100e6 for "
-                    f"100 Mbit/s, not {bandwidth}"
+                    f"100 Mbit/s, not {bandwidth!r}"
                 )
             self.bandwidth.bytes_per_second = bandwidth / 8
         self._loss, self._delay = loss, delay or self._delay

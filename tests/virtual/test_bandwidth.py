@@ -102,7 +102,7 @@ async def test_a_power_cut_loses_what_waits_for_the_link(world):
     assert len(b.received[0]) == pytest.approx(100_000, abs=15_000)
 
 
-@pytest.mark.parametrize("bandwidth", [0, -1, 100, 10_000, math.nan])
+@pytest.mark.parametrize("bandwidth", [0, -1, 100, 10_000, math.nan, "100M"])
 @gossip.sim.test(seeds=1)
 async def test_a_number_of_megabits_is_refused_with_the_right_unit(world, bandwidth):
     with pytest.raises(gossip.ArgumentError, match="100e6 for 100 Mbit/s"):

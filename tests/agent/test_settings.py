@@ -283,6 +283,33 @@ def test_a_file_is_read_by_what_it_holds(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
+    ("flags", "environment", "warns"),
+    [
+        ({"key_file": "/run/credentials/secret"}, {}, False),
+        ({"key_file": "secret", "keyring_file": "keyring"}, {}, False),
+        ({"http_service_token_file": ["web=secret"], "http_token_file": "all"}, {}, False),
+        ({"snapshot_path": "secret"}, {}, False),
+        ({}, {"GOSSIP_KEY_FILE": "secret"}, False),
+        ({}, {}, True),
+        ({"key_file": "secret/other"}, {"GOSSIP_KEY_FILE": "secret"}, True),
+        ({"name": "secret", "data_dir": "secret"}, {}, True),
+    ],
+)
+def test_an_unread_file_gets_a_warning_unless_a_setting_uses_its_name(
+    tmp_path, flags, environment, warns
+):
+    (tmp_path / "secret").write_text("x")
+    warnings = load_settings(flags, (), [str(tmp_path)], environment).warnings
+    assert any("secret is not read" in text for text in warnings) is warns
+
+
+@pytest.mark.parametrize("name", ["key_file", "service_cert_file"])
+def test_a_number_in_place_of_a_file_is_reported_with_its_line(tmp_path, name):
+    with pytest.raises(gossip.ConfigError, match="line 1"):
+        read(saved(tmp_path, f"{name} = 5", "agent.toml"))
+
+
+@pytest.mark.parametrize(
     ("text", "said"),
     [
         ("\nprobe_intervl = 3", "line 2: probe_intervl: there is no such setting; did you mean p"),

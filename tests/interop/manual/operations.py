@@ -22,8 +22,9 @@ async def operate(first, second, install, upgrade):
     await first.type(block("docs/operations.md", "> /etc/gossip/gossip.key"))
     await copy_key(first, [second], "/etc/gossip/gossip.key")
     start, export, members, reachability = lines_of(block("docs/operations.md", "enable --now"))
-    for machine in first, second:
-        await machine.run(start)
+    alone = await first.run(start)
+    assert alone.count("WARNING") == alone.count("no seed answered")
+    assert "WARNING" not in await second.run(start)
     assert "--rpc-auth-file" in await first.run("gossip keys", code=3)
     await second.until(f"{export}\n{members}", "web-1.*alive.*role=web.*web-2.*alive")
     await second.until(f"{export}\n{reachability}")

@@ -7,6 +7,7 @@ would not show the page faults of a new worker.
 from __future__ import annotations
 
 import sys
+from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
@@ -22,16 +23,18 @@ from bench.support.figures import Figures
 
 ROUNDS = 21
 
-pytestmark = pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-
 
 class Cost(NamedTuple):
     ns: int
     page_faults: int
 
 
-def start(module: str, *arguments: Any) -> lab.Node:
-    return lab.Node([sys.executable, "-P", "-m", f"bench.peers.{module}", *arguments])
+def start(module: str, *arguments: Any, is_used: bool) -> lab.Node:
+    """A used process has freed a block of 16 MiB, as after other large values."""
+    program = f"import runpy; runpy.run_module('bench.peers.{module}', run_name='__main__')"
+    if is_used:
+        program = f"bytes(16 << 20); {program}"
+    return lab.Node([sys.executable, "-P", "-c", program, *arguments])
 
 
 def cost_so_far(*pids: int) -> Cost:
@@ -47,13 +50,14 @@ def cost_of_round(caller: lab.Node, server_pid: int) -> Cost:
 
 
 def compare_with(
-    peer: str, port: int, pid: int, loop: str, security: str, size: str
+    peer: str, port: int, pid: int, loop: str, security: str, size: str, is_used: bool = False
 ) -> tuple[float, float]:
     """Returns our processor time over the peer's, and the page faults of one of our calls."""
+    echo = partial(start, "fresh_echo", loop, security, is_used=is_used)
     with (
-        lab.running(server := start("fresh_echo", loop, security)),
-        lab.running(ours := start("fresh_echo", loop, security, "gossip", server.port, size)),
-        lab.running(theirs := start("fresh_echo", loop, security, peer, port, size)),
+        lab.running(server := echo()),
+        lab.running(ours := echo("gossip", server.port, size)),
+        lab.running(theirs := echo(peer, port, size)),
     ):
         for caller in ours, theirs:
             lab.pin(caller.pid, {lab.LOAD_CORE})
@@ -64,6 +68,7 @@ def compare_with(
     return ratio, median(own.page_faults for own, _ in rounds) / CALLS[size]
 
 
+@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 def test_a_small_call_beside_redis(loop: str, benchmark: Any, figures: Figures) -> None:
     with redis_server() as port, redis.Redis(host="127.0.0.1", port=port) as client:
         lab.pin(pid := client.info("server")["process_id"], {lab.NODE_CORE})
@@ -74,12 +79,18 @@ def test_a_small_call_beside_redis(loop: str, benchmark: Any, figures: Figures) 
 
 
 @pytest.mark.parametrize("security", ["plain", "tls"])
+@pytest.mark.parametrize(
+    ("loop", "case"),
+    [*(("asyncio", case) for case in ("200kb", "1mb", "4mb", "1mb_used")), ("uvloop", "1mb")],
+)
 def test_a_large_call_beside_grpcio(
-    loop: str, security: str, benchmark: Any, figures: Figures
+    loop: str, case: str, security: str, benchmark: Any, figures: Figures
 ) -> None:
-    with lab.running(server := start("message_server", "grpc", security)):
-        arguments = "grpc", server.port, server.pid, loop, security, "1mb"
+    size = case.removesuffix("_used")
+    is_used = size != case
+    with lab.running(server := start("message_server", "grpc", security, is_used=is_used)):
+        arguments = "grpc", server.port, server.pid, loop, security, size, is_used
         ratio, faults = benchmark.pedantic(compare_with, arguments)
-    figures.put(f"fresh_1mb_{security}_{loop}", ratio)
-    if loop == "asyncio":
-        figures.put(f"page_faults_1mb_{security}", faults)
+    figures.put(f"fresh_{case}_{security}_{loop}", ratio)
+    if loop == "asyncio" and case in ("1mb", "4mb"):
+        figures.put(f"page_faults_{case}_{security}", faults)

@@ -46,8 +46,6 @@ async def kept_for_each_peer() -> float:
             await stack.enter_async_context(node)
             await stack.enter_async_context(app.run(node))
             seeds = [*seeds, str(node.address)]
-        # Grows the one buffer that the encoder keeps for the whole process.
-        await functions[0].at("web-0", bytes(MESSAGE_BYTES))
         await send_to_all(0)
         before = memory.in_use()
         await send_to_all(MESSAGE_BYTES)

@@ -1,7 +1,7 @@
 """One side of an echo, in a process that has done nothing else. It imports only what it uses,
 because any large block that a process has freed changes what later allocations cost.
 
-A server takes LOOP and SECURITY. A caller also takes PEER, the server's PORT, and `int` or `1mb`;
+A server takes LOOP and SECURITY. A caller also takes PEER, the server's PORT, and a key of `CALLS`;
 it makes one round of calls for each line of its input.
 """
 
@@ -17,7 +17,8 @@ from importlib import import_module
 
 import gossip
 
-CALLS = {"int": 200, "1mb": 10}
+CALLS = {"int": 200, "200kb": 40, "1mb": 10, "4mb": 3}
+BYTES = {"200kb": 200_000, "1mb": 1_000_000, "4mb": 4_000_000}
 KEYS = {"plain": None, "tls": bytes(range(32))}
 
 app = gossip.App("bench")
@@ -45,13 +46,13 @@ async def connect(
         from bench.gates.bench_call_sizes import grpc_echoes
 
         echoes = await grpc_echoes(stack, port, security == "tls")
-        return partial(echoes["bytes"], os.urandom(1_000_000))
+        return partial(echoes["bytes"], os.urandom(BYTES[size]))
     node = gossip.Node(bind="127.0.0.1:0", seeds=[f"127.0.0.1:{port}"], key=KEYS[security])
     await stack.enter_async_context(node)
     await stack.enter_async_context(app.run(node, serve=False))
     if size == "int":
         return partial(echo_int.at_owner, "home", 7)
-    return partial(echo_bytes.at_owner, "home", os.urandom(1_000_000))
+    return partial(echo_bytes.at_owner, "home", os.urandom(BYTES[size]))
 
 
 async def call(security: str, peer: str, port: str, size: str) -> None:

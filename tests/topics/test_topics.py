@@ -322,3 +322,26 @@ async def test_a_key_rotation_in_the_middle_of_a_burst_loses_nothing():
             sockets = b._links.sockets
             assert all(map(sockets._is_trusted, sockets._sockets))
         assert not gaps
+
+
+@pytest.mark.parametrize("cause", ["_gap", "_on_drop"])
+def test_the_prefetched_messages_of_a_blocking_topic_are_followed_by_on_gap(cause):
+    calls = queue.Queue()
+    seen = []
+    with (
+        blocking_node("web", topics=True) as node,
+        node.topic("prices", on_gap=lambda: calls.put(len(seen))) as topic,
+    ):
+        topic.publish(b"1")
+        topic.publish(b"2")
+        seen.append(next(topic))
+        node._portal.call(getattr(topic._twin, cause))
+        assert calls.get(timeout=SECONDS_MAX) == 1
+        topic.publish(b"3")
+        topic.publish(b"4")
+        for _ in range(3):
+            seen.append(next(topic))
+            topic.drain()  # gives an early call the time to begin
+        with pytest.raises(gossip.TimeoutExpired):
+            topic.get(timeout=0)
+        assert calls.get(timeout=SECONDS_MAX) == 4

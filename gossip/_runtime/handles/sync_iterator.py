@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections import deque
-from collections.abc import AsyncIterator, Generator
+from collections.abc import AsyncIterator, Generator, Sized
 from typing import Any, Generic, TypeVar, cast
 
 from gossip._io import clock, limits
@@ -34,6 +34,11 @@ class SyncIterator(Generic[T]):
     def exhausted(self) -> bool:
         """Whether the source has ended and all items were read."""
         return self._source_ended and not self._ready
+
+    @property
+    def prefetched(self) -> Sized:
+        """A live view of the items that were fetched, and that no thread has read yet."""
+        return self._ready
 
     def get(self, timeout: float | None, ended: str, timed_out: str) -> T:
         """Like `next`, but raises an error with one of the two messages."""

@@ -150,3 +150,49 @@ def test_a_process_that_eventlet_has_patched_is_refused_by_name(monkeypatch):
     for start in (gossip.blocking.Node(**SETTINGS).start, lambda: asyncio.run(own.new_channel())):
         with pytest.raises(gossip.StateError, match="eventlet has monkey-patched"):
             start()
+
+
+def emitted(event):
+    """What another server publishes for `emit(event)`."""
+    message = {"method": "emit", "event": event, "data": [], "namespace": "/", "host_id": "other"}
+    return json.dumps(message).encode()
+
+
+def test_the_first_client_of_a_threaded_server_gets_only_new_events():
+    import socketio
+
+    from gossip.contrib.socketio import GossipManager
+
+    packets = queue.Queue()
+    with blocking_node("web", topics=True, **SETTINGS) as node:
+        with contextlib.closing(GossipManager(node=node)) as manager:
+            server = socketio.Server(client_manager=manager, async_mode="threading")
+            server.eio.send_packet = lambda _, packet: packets.put(packet.data)
+            topic = manager.start()
+            topic.publish(emitted("old"))
+            manager.connect("client", "/")  # as if the client were quicker than the reader
+            manager.initialize()
+            topic.publish(emitted("new"))
+            assert packets.get(timeout=SECONDS_MAX) == '2["new"]'
+        manager.thread.join()
+
+
+async def test_the_first_client_of_an_async_server_gets_only_new_events():
+    import socketio
+
+    from gossip.contrib.socketio import AsyncGossipManager
+
+    packets = asyncio.Queue()
+    async with serf_node("web", topics=True, silence_timeout=0) as node:
+        manager = AsyncGossipManager(node=node)
+        server = socketio.AsyncServer(client_manager=manager, async_mode="asgi")
+        server.eio.send_packet = lambda _, packet: packets.put(packet.data)
+        topic = await manager.start()
+        topic.publish(emitted("old"))
+        manager.initialize()
+        await manager.connect("client", "/")
+        topic.publish(emitted("new"))
+        try:
+            assert await asyncio.wait_for(packets.get(), SECONDS_MAX) == '2["new"]'
+        finally:
+            await manager.close()

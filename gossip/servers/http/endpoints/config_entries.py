@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -12,10 +13,13 @@ from gossip._admin.intention_sync import CONFIRM_SECONDS, wait_for_members
 from gossip.catalog.intention_config_entries import KIND, field_of, parse_entry
 from gossip.catalog.intentions import Intention, records_of, replacement_steps
 from gossip.catalog.schema_validation import Dialect
+from gossip.errors import ClockError, NoRoomError
 from gossip.servers.http import params
 from gossip.servers.http.endpoints.intentions import IntentionQuery, require_enforced
 from gossip.servers.http.handler_types import HandlerContext, Reply, Request, Routes
 from gossip.servers.http.params import HTTPError
+
+_log = logging.getLogger("gossip")
 
 
 def _entries(calls: ConnectManager) -> dict[str, dict[str, Any]]:
@@ -81,6 +85,7 @@ async def _replace(
     pool.desk.require_joined()  # or the intentions to remove are not known yet
     store, new = pool.calls.store, records_of(intentions)
     read = partial(pool.calls.intentions._records_to, destination)
+    _renew_denials(pool.calls, new)
     stricter, looser = replacement_steps(read(), new)
     if store.is_atomic or not looser:
         if stricter or looser:
@@ -97,6 +102,15 @@ async def _replace(
     if read() not in (written, new):
         raise HTTPError(409, "only the stricter changes were made: another write came in between")
     store.write(looser)
+
+
+def _renew_denials(calls: ConnectManager, records: Mapping[str, bytes]) -> None:
+    due = {key: value for key, value in records.items() if calls.store.needs_renewal(key, value)}
+    try:
+        if due:
+            calls.store.write(due)
+    except (NoRoomError, ClockError) as error:  # an entry that changes nothing must not fail
+        _log.warning("the unchanged denials of a config entry are not written again: %s", error)
 
 
 ROUTES: Routes = {

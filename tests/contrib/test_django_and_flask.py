@@ -613,3 +613,126 @@ def test_under_gevent_the_nodes_thread_wakes_callers_and_greenlets_that_wait_to_
         assert (call.get(timeout=100), waiter.get(timeout=100)) == (7, None)
     """
     run(patch, FLASK, INIT_APP, program)
+
+
+PRICES = """
+sql("create table prices (cents)")
+sql("insert into prices values (300)")
+
+@site.cache(ttl=3600, timeout=100)
+def price(item: int) -> int:
+    return sql("select cents from prices")[0][0]
+
+def save(cents, drop=lambda: price.drop(1)):
+    sql(f"update prices set cents = {cents}")
+    drop()
+    price.get(1)  # in a transaction, this caches the old row
+
+def drops():
+    return node.get().stats().apps["site"]["cache"]["price"]["drops_total"]
+"""
+
+
+@pytest.mark.slow
+def test_a_drop_in_a_transaction_is_repeated_before_the_callbacks_of_the_program(run):
+    program = """
+        from contextlib import suppress
+
+        seen = []
+        with suppress(ZeroDivisionError), transaction.atomic():
+            transaction.on_commit(lambda: seen.append(price.get(1)))
+            transaction.on_commit(lambda: 1 / 0)
+            with transaction.atomic():  # the rollback discards the first callback of the cache
+                save(1)
+                transaction.set_rollback(True)
+            with transaction.atomic():
+                save(350)
+            assert price.get(1) == 300
+        assert seen == [350]
+
+        other = site.cache(ttl=60)(lambda: None)
+        with transaction.atomic():
+            other.drop()
+            save(400, price.clear)
+        assert price.get(1) == 400
+    """
+    run(DJANGO, PRICES, program)
+
+
+@pytest.mark.slow
+def test_only_a_commit_repeats_a_drop_and_only_once_for_each_key(run):
+    program = """
+        save(350)
+        with transaction.atomic():
+            transaction.on_commit(lambda: price.drop(1))
+        with transaction.atomic():
+            save(1)
+            transaction.set_rollback(True)
+        assert (drops(), price.get(1)) == (3, 350)
+
+        with transaction.atomic():
+            for number in range(500):
+                price.drop(number % 250)
+            assert len(connection.run_on_commit) == 1
+        assert drops() == 3 + 500 + 250
+    """
+    run(DJANGO, PRICES, program)
+
+
+@pytest.mark.slow
+def test_a_repeated_drop_that_fails_clears_the_cache_is_logged_and_skips_no_callback(run):
+    program = """
+        from gossip._app.cache.feature import Caches
+
+        sent = []
+        seen = []
+
+        async def time_out(self, spec, key):
+            sent.append(key)
+            return gossip.TimeoutExpired("web-2 did not confirm")
+
+        with transaction.atomic():
+            transaction.on_commit(lambda: seen.extend(map(price.get, range(250))))
+            save(350)
+            for item in range(250):
+                price.drop(item)
+                price.get(item)
+            Caches._deliver = time_out
+        assert seen == [350] * 250
+        assert len(sent) == 100 + 1
+    """
+    assert run(DJANGO, PRICES, program).count("after the commit: web-2 did not confirm") == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["run_on_commit", "renamed"])
+def test_a_drop_is_repeated_also_if_django_changes_its_list_of_callbacks(run, name):
+    program = f"""
+        entries = []
+        connection.on_commit = lambda callback: entries.append(dict(callback=callback))
+        connection.run_and_clear_commit_hooks = lambda: [each["callback"]() for each in entries]
+        del connection.run_on_commit
+        connection.{name} = entries
+        with transaction.atomic():
+            save(350)
+        assert price.get(1) == 350
+    """
+    run(DJANGO, PRICES, program)
+
+
+@pytest.mark.slow
+def test_a_test_case_of_django_counts_no_callback_for_a_drop(run):
+    program = """
+        import unittest
+        from django.test import TestCase, utils
+
+        class Shop(TestCase):
+            def test_save(self):
+                with self.captureOnCommitCallbacks() as callbacks, transaction.atomic():
+                    save(350)
+                assert (callbacks, price.get(1)) == ([], 350)
+
+        utils.setup_test_environment()
+        unittest.main()
+    """
+    assert "Ran 1 test" in run(DJANGO, PRICES, program)

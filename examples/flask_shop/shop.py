@@ -40,12 +40,14 @@ def sell(name: str) -> int:
 
 @shop.get("/price/<name>")
 def show_price(name: str) -> dict[str, int | None]:
+    db.session.commit()  # frees this request's database connection, because a load needs one
     return {"cents": price.get(name)}
 
 
 @shop.post("/order/<name>")
 @limiter.limit("5/hour")
 def order(name: str) -> dict[str, int]:
+    db.session.commit()  # a function needs a connection, too
     return {"sold_by": sell.at_owner(name)}
 
 

@@ -30,6 +30,7 @@ async def chat(name: str, client: WebSocket, node: RunningNode) -> None:
     async with asyncio.TaskGroup() as tasks, node.topic(f"room:{name}") as room:
         await client.send_text(f"worker {os.getpid()}")
         tasks.create_task(pass_on(room, client))
-        async for text in client.iter_text():
+        # After a failed send, `iter_text` would refuse to read the client's last lines.
+        while (text := (await client.receive()).get("text")) is not None:
             room.publish(text.encode())
             await room.drain()

@@ -6,6 +6,8 @@ RUN --mount=type=bind,target=/context \
     pip install --no-cache-dir /context/gossip_core-*.whl fastapi 'uvicorn>=0.51'
 
 WORKDIR /app
+# For the store of compose.yml. A new named volume gets the owner of this folder.
+RUN install -d -o 10001 -m 700 /var/lib/views
 COPY views.py .
 USER 10001
 

@@ -1,5 +1,5 @@
-"""The stack file of docs/where-it-runs.md. No Docker engine runs here, so the test gives its
-variables and its secret to the code that configures a node."""
+"""The Docker files of docs/where-it-runs.md. No Docker engine runs here, so a test gives their
+variables and secrets to the code that configures a node."""
 
 import base64
 import os
@@ -39,3 +39,15 @@ def test_the_stack_file_gives_both_services_the_same_seeds_and_a_private_key(tmp
         assert [*config.seeds] == [f"tasks.{each}" for each in stack["services"]]
         assert find_keys(config, environment) == (key,)
     assert not caplog.records
+
+
+def test_compose_has_its_store_on_a_named_volume_that_the_user_of_the_image_owns():
+    compose = yaml.safe_load((ROOT / "examples/compose/compose.yml").read_text())
+    dockerfile = (ROOT / "examples/compose/Dockerfile").read_text()
+    service = compose["services"]["views"]
+    folder = service["environment"]["GOSSIP_STORE"]
+    (volume,) = compose["volumes"]
+    assert service["volumes"] == [f"{volume}:{folder}"]
+    as_root, user = re.search(r"\nWORKDIR (.*\n)USER (\d+)", dockerfile, re.DOTALL).groups()
+    assert f"RUN install -d -o {user} -m 700 {folder}\n" in as_root
+    assert "GOSSIP_STORE" not in dockerfile  # each pod of workers.yml would get its own store

@@ -51,6 +51,9 @@ class TakeQueue:
         self._request = request
         self._loop = asyncio.get_running_loop()
         self._waiters: dict[_Waiter, None] = {}  # oldest first
+        self._batch: set[_Waiter] = set()  # the takes that wait for the request in flight
+        self._used = 0  # the key's count in the last response
+        self._batch_timeout: asyncio.Timeout | None = None
 
     async def wait(self, cost: int, sent: Take | None, deadline: float) -> Outcome:
         waiter = _Waiter(cost, sent, deadline, self._loop.create_future())
@@ -59,20 +62,37 @@ class TakeQueue:
             return await waiter.future
         finally:
             del self._waiters[waiter]
+            self._batch.discard(waiter)
+            timeout = self._batch_timeout
+            if waiter.future.cancelled() and not self._batch and timeout and not timeout.expired():
+                timeout.reschedule(0)  # no take would get the tokens
 
-    async def serve(self, *, owner_responds: bool) -> None:
-        """Decides the waiting takes until there are none."""
+    async def serve(self, outcome: Outcome | None, seconds: float) -> None:
+        """Decides the waiting takes until there are none. The arguments describe the request that
+        was in flight; its outcome is None if it got no response."""
+        round_trip = seconds if outcome else None
+        self._used = outcome[1] if outcome else 0
         while waiting := self._after_cache():
-            batch = waiting if owner_responds else self._probe(waiting)
+            began = self._loop.time()
+            if round_trip is None:
+                batch = self._probe(waiting)
+            else:  # a take that times out before the response would still be counted
+                batch = [each for each in waiting if each.deadline >= began + round_trip]
+                batch = batch or waiting[-1:]
+            self._batch = set(batch)
             try:
-                async with asyncio.timeout_at(max(each.deadline for each in batch)):
+                async with asyncio.timeout(None) as self._batch_timeout:
                     await self._decide(batch)
             except Exception as error:
-                owner_responds = False
+                round_trip = None
                 _fail(batch, error)
             else:
                 # A read proves nothing, because an owner that is cut off answers its own reads.
-                owner_responds = owner_responds or batch[0].cost > 0
+                if any(each.cost for each in batch):
+                    seconds = self._loop.time() - began
+                    round_trip = min(seconds, round_trip or seconds)
+            finally:
+                self._batch_timeout = None
 
     def close(self, error: Exception) -> None:
         _fail([*self._waiters], error)
@@ -107,16 +127,18 @@ class TakeQueue:
         waiter.finish(await self._request(waiter.cost, waiter.sent))
 
     async def _share_requests(self, batch: list[_Waiter]) -> None:
-        """Asks for the sum of the costs, and after a refusal for the oldest takes that fit.
+        """Asks for the sum of the oldest takes that fit by the last response, until none is left.
 
         `room` never grows. Tokens keep coming back, so the takes above the limit would otherwise
         wait for those tokens instead of being refused."""
         room = self._limit
         while batch := _pending(batch):
             # If no take fits, the cheapest asks anyway, because only the owner knows when to retry.
-            chosen = _oldest_that_fit(batch, room) or [min(batch, key=lambda each: each.cost)]
+            fitting = _oldest_that_fit(batch, max(0, min(room, self._limit - self._used)))
+            chosen = fitting or [min(batch, key=lambda each: each.cost)]
             total = sum(each.cost for each in chosen)
             allowed, used, wait = await self._request(total, None)
+            self._used = used
             if total and not allowed:
                 for each in batch:
                     if each.cost >= total:

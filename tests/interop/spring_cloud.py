@@ -42,7 +42,6 @@ class Shop(Process):
         host = agent.address.host
         file = folder / "application.properties"
         file.write_text(f"""{block("docs/from-consul.md", "spring.config.import")}
-            spring.application.name=shop
             server.address={host}
             spring.cloud.consul.host={host}
             spring.cloud.consul.discovery.hostname={host}

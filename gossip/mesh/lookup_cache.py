@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from math import inf
 from time import monotonic
-from typing import Any
+from typing import Any, TypeAlias
 
 from gossip._io.tasks import cancel_and_wait, hold, spawn
 from gossip.mesh.agent_client import AgentClient
@@ -21,6 +21,8 @@ start another lookup, because the first may be waiting for a machine that is gon
 
 ENTRIES_MAX = 1024
 
+Lookups: TypeAlias = set[asyncio.Task[Any]]
+
 
 class LookupCache:
     """The latest response of the agent for each path."""
@@ -29,13 +31,14 @@ class LookupCache:
         self._agent = agent
         self._responses: dict[str, tuple[float, Any]] = {}
         self._lookups: dict[str, tuple[float, asyncio.Task[Any]]] = {}
-        self._tasks: set[asyncio.Task[Any]] = set()
+        self._tasks: Lookups = set()
 
-    async def get(self, path: str, waiting_since: float = inf) -> Any:
+    async def get(self, path: str, waiting_since: float = inf, late: Lookups | None = None) -> Any:
         """Returns the JSON at a path. If the lookup fails or is slow, returns a response that is
         up to `STALE_SECONDS` old. Raises AgentError if there is none.
 
         waiting_since: when the call began an earlier lookup, whose time counts too.
+        late: gets the lookup if that is still running when an older response is returned.
         """
         now = monotonic()
         fetched_at, body = self._responses.get(path, (-inf, None))
@@ -53,6 +56,8 @@ class LookupCache:
             return lookup.result()
         if not has_fallback:
             raise lookup.result()
+        if late is not None and not lookup.done():
+            late.add(lookup)
         _, body = self._responses.get(path, (fetched_at, body))  # an earlier lookup may have ended
         return body
 

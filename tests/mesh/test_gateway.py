@@ -7,13 +7,15 @@ import os
 import socket
 from contextlib import AsyncExitStack, suppress
 from pathlib import Path
+from time import monotonic
+from types import SimpleNamespace
 
 import pytest
 
 import gossip
 from gossip._tls.spiffe import ServiceName
 from gossip.mesh import gateway as module
-from gossip.mesh import handshake, upstreams
+from gossip.mesh import handshake, lookup_cache, upstreams
 from gossip.mesh.sockets import dial_tcp
 from tests.support import wan_agents
 from tests.support.client_hello import first_message
@@ -30,7 +32,7 @@ from tests.support.mesh_pool import (
 )
 from tests.support.nodes import own_loopback
 from tests.support.signing_agents import NEXT, secret
-from tests.support.waiting import until
+from tests.support.waiting import fault_lasts, until
 
 from .helpers import as_instance, logged
 
@@ -215,3 +217,32 @@ async def test_connections_ask_after_a_minute_whether_their_peer_is_there() -> N
         with await dial_tcp(at) as sock:
             assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
             assert sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE) == 60
+
+
+@pytest.mark.parametrize("cached", ["none", "silent"])
+async def test_a_call_uses_a_slow_lookup_if_no_cached_gateway_answers(monkeypatch, cached) -> None:
+    async def greet(reader, writer):
+        writer.write(b"\x16\x03\x03\x00\x01\x02")
+        await reader.read()
+
+    async with (
+        agent() as a,
+        gateway(a) as near,
+        program(lambda reader, _: reader.read()) as silent,
+        program(greet) as successor,
+    ):
+        [entry] = (await a.ask(f"health/service/{module.GATEWAY}")).json
+
+        def listing(address):
+            return [entry | {"Service": entry["Service"] | {"Meta": {"wan": str(address)}}}]
+
+        async def slow_request(path):
+            await fault_lasts(0.1)
+            return SimpleNamespace(body=listing(successor) if "dc2" in path else ["dc2"])
+
+        monkeypatch.setattr(lookup_cache, "LOOKUP_SECONDS", 0.01)
+        near._cache._agent = SimpleNamespace(request=slow_request)
+        stale = monotonic() - 2, listing(silent) if cached == "silent" else []
+        near._cache._responses[f"health/service/{module.GATEWAY}?dc=dc2"] = stale
+        hello = first_message(ServiceName("db", "dc2").host)
+        assert await answer_to(near.address, hello) == b"\x16\x03"

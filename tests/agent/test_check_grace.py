@@ -27,8 +27,8 @@ def times(monkeypatch):
     monkeypatch.setattr(check_runner, "GRACE_SECONDS", 3600)
 
 
-async def running_check(context, status=Health.PASSING):
-    """Begins an hourly check. Returns a function that ends a run, and returns the status."""
+async def running_check(context, status=Health.PASSING, interval=3600):
+    """Begins a check. Returns a function that ends a run, and returns the status."""
     began = asyncio.Event()
     results = asyncio.Queue()
 
@@ -37,14 +37,14 @@ async def running_check(context, status=Health.PASSING):
             began.set()
             result = await results.get()
             results.task_done()
-            return result, ""
+            return result, "output"
 
     async def status_after(result):
         results.put_nowait(result)
         await results.join()
         return context.catalog.own_checks["service:shop"].status
 
-    check = Controlled("127.0.0.1:1", interval=3600, timeout=60, status=status)
+    check = Controlled("127.0.0.1:1", interval=interval, timeout=60, status=status)
     await context.catalog.register("shop", check=check, saved=False)
     await began.wait()
     return status_after
@@ -128,3 +128,17 @@ async def test_a_failure_while_a_restart_closes_the_node_does_not_count(monkeypa
     agent.stop(signal.SIGQUIT)
     await run
     assert statuses == [Health.PASSING]
+
+
+async def test_a_warning_that_improves_the_status_counts_at_once():
+    async with starting_agent(http=LOOPBACK) as (context, _):
+        status_after = await running_check(context, Health.CRITICAL)
+        assert await status_after(Health.WARNING) is Health.WARNING
+
+
+async def test_a_service_that_starts_beside_its_agent_passes_at_its_next_interval():
+    async with starting_agent(http=LOOPBACK) as (context, _):
+        status_after = await running_check(context, Health.CRITICAL, interval=1)
+        await status_after(Health.CRITICAL)
+        assert context.catalog.own_checks["service:shop"].output == "output"
+        assert await status_after(Health.PASSING) is Health.PASSING

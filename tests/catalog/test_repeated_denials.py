@@ -127,3 +127,14 @@ async def test_an_unchanged_config_entry_succeeds_with_a_warning_if_there_is_no_
     a, _ = await pool_with_rule(world)
     await by_config_entry(a.node, FullStore(a.node), False)
     assert "not written again: no room" in caplog.text
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_denial_that_is_too_long_to_be_renewed_stays_with_a_warning(world, caplog):
+    intentions = Intentions((await world.run(member, "a")).node)
+    description = "x" * (512 * 1024 - 40)
+    for _ in range(2):
+        intentions.set("web", "db", allowed=False, description=description)
+        await asyncio.sleep(4)
+    assert not intentions.allows("web", "db")
+    assert "not written again" in caplog.text

@@ -13,7 +13,7 @@ from gossip._admin.intention_sync import CONFIRM_SECONDS, wait_for_members
 from gossip.catalog.intention_config_entries import KIND, field_of, parse_entry
 from gossip.catalog.intentions import Intention, records_of, replacement_steps
 from gossip.catalog.schema_validation import Dialect
-from gossip.errors import ClockError, NoRoomError
+from gossip.errors import ArgumentError, ClockError, NoRoomError
 from gossip.servers.http import params
 from gossip.servers.http.endpoints.intentions import IntentionQuery, require_enforced
 from gossip.servers.http.handler_types import HandlerContext, Reply, Request, Routes
@@ -109,7 +109,7 @@ def _renew_denials(calls: ConnectManager, records: Mapping[str, bytes]) -> None:
     try:
         if due:
             calls.store.write(due)
-    except (NoRoomError, ClockError) as error:  # an entry that changes nothing must not fail
+    except (ArgumentError, ClockError, NoRoomError) as error:  # an unchanged entry must not fail
         _log.warning("the unchanged denials of a config entry are not written again: %s", error)
 
 

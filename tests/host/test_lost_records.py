@@ -5,9 +5,9 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from contextlib import ExitStack
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -16,7 +16,7 @@ import gossip.blocking
 from gossip._runtime.diagnostics.lost_records import warn_if_lost
 from gossip._serf.tags import STATE, encode_tags
 from gossip.catalog import external_nodes, intention_store, kv
-from gossip.members import Address, Status
+from gossip.members import Address, Member, Status
 from gossip.servers.http.restore import UNFINISHED
 from tests.support.nodes import own_loopback
 from tests.support.processes import need, running
@@ -42,7 +42,16 @@ async def app(scope, receive, send):
         await send({"type": "lifespan.startup.complete"})
         begin(node)
         await receive()
+    await at_shutdown()
     await send({"type": "lifespan.shutdown.complete"})
+
+async def at_shutdown():
+    pass
+"""
+LATE_NODE = """
+async def at_shutdown():
+    async with gossip.Node(**SETTINGS):
+        os.write(2, b"the late node runs\\n")
 """
 WSGI = """
 import flask
@@ -79,8 +88,8 @@ class Server:
         self.settings = PATIENT | {"state": True, "bind": own_loopback()}
         self._stack = stack
 
-    def start(self, options, workers=1, **settings):
-        program = START + (ASGI if options == UVICORN else WSGI)
+    def start(self, options, workers=1, ending="", **settings):
+        program = START + (ASGI if options == UVICORN else WSGI) + ending
         (self.folder / "flags.py").write_text(f"SETTINGS = {self.settings | settings}\n{program}")
         (self.folder / "gunicorn.conf.py").write_text(HOOK)
         (self.folder / "imports").touch()
@@ -152,6 +161,19 @@ class TestUnderGunicorn:
             assert server.reload()
         assert WARNING not in server.log()
 
+    def test_a_member_that_has_left_with_a_state_file_prevents_the_warning(self, server):
+        saved = str(server.folder / "saved")
+        with gossip.blocking.Node("other", state_path=saved, **server.settings) as other:
+            server.start(UVICORN, seeds=[str(other.address)])
+        server.reload()
+        assert WARNING not in server.log()
+
+    def test_a_node_starts_after_the_worker_has_closed_its_sockets(self, server):
+        server.start(UVICORN, ending=LATE_NODE)
+        server.master.terminate()
+        wait_until(lambda: "Finished server process" in server.log())
+        assert "the late node runs" in server.log()
+
     def test_a_server_that_stops_does_not_warn_although_a_worker_is_starting(self, server):
         server.start(UVICORN)
         [pid] = server.flags()
@@ -174,19 +196,28 @@ class TestUnderGunicorn:
         (Status.FAILED, "127.0.0.2", STATE, False),
         (Status.FAILED, "127.0.0.1", STATE, True),
         (Status.LEAVING, "127.0.0.1", STATE, True),
-        (Status.LEFT, "127.0.0.2", STATE, True),
+        (Status.LEFT, "127.0.0.1", STATE, True),
+        (Status.LEFT, "127.0.0.2", STATE, False),
         (Status.ALIVE, "127.0.0.2", {}, True),
     ],
 )
 def test_a_member_that_may_keep_the_records_prevents_the_warning(caplog, status, host, tags, warns):
-    address = Address(host, 7946)
-    other = SimpleNamespace(name="other", status=status, address=address, meta=encode_tags(tags))
-    warn_if_lost("web", "127.0.0.1", [other], ["flag"])
+    other = Member("other", Address(host, 7946), encode_tags(tags), status, since=time.monotonic())
+    warn_if_lost("web", "127.0.0.1", [other], ["flag"], age=60, workers=2)
     assert (WARNING in caplog.text) == warns
+
+
+@pytest.mark.parametrize(("seconds_ago", "workers"), [(120, 2), (0, 1)])
+def test_a_member_that_was_no_old_worker_prevents_the_warning(caplog, seconds_ago, workers):
+    since = time.monotonic() - seconds_ago
+    other = Member("other", Address("127.0.0.1", 1), encode_tags(STATE), Status.LEFT, since=since)
+    warn_if_lost("web", "127.0.0.1", [other], ["flag"], age=60, workers=workers)
+    assert not caplog.records
 
 
 def test_the_records_of_agents_cause_no_warning(caplog):
     names = "INTENTION", "CHANGED", "SIGNED", "BOOTSTRAPPED", "OVERRIDE"
     keys = [getattr(intention_store, name) for name in names]
-    warn_if_lost("web", "127.0.0.1", [], [*keys, kv.KEY, external_nodes.EXTERNAL, UNFINISHED])
+    keys += kv.KEY, external_nodes.EXTERNAL, UNFINISHED
+    warn_if_lost("web", "127.0.0.1", [], keys, age=60, workers=1)
     assert not caplog.records

@@ -680,14 +680,14 @@ def test_only_a_commit_repeats_a_drop_and_only_once_for_each_key(run):
 
 
 @pytest.mark.slow
-def test_a_repeated_drop_that_fails_clears_the_cache_is_logged_and_skips_no_callback(run):
+def test_a_repeated_drop_that_fails_is_logged_and_skips_no_callback(run):
     program = """
         from gossip._app.cache.feature import Caches
 
         sent = []
         seen = []
 
-        async def time_out(self, spec, key):
+        async def time_out(self, spec, key, late):
             sent.append(key)
             return gossip.TimeoutExpired("web-2 did not confirm")
 
@@ -699,7 +699,7 @@ def test_a_repeated_drop_that_fails_clears_the_cache_is_logged_and_skips_no_call
                 price.get(item)
             Caches._deliver = time_out
         assert seen == [350] * 250
-        assert len(sent) == 100 + 1
+        assert len(sent) == 250
     """
     assert run(DJANGO, PRICES, program).count("after the commit: web-2 did not confirm") == 1
 

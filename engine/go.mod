@@ -10,6 +10,7 @@ require (
 	github.com/tidwall/btree v1.8.2
 	go.etcd.io/bbolt v1.3.12
 	golang.org/x/sync v0.19.0
+	golang.org/x/sys v0.13.0
 )
 
 require (
@@ -22,5 +23,4 @@ require (
 	github.com/hashicorp/golang-lru v0.5.0 // indirect
 	github.com/mattn/go-colorable v0.1.12 // indirect
 	github.com/mattn/go-isatty v0.0.14 // indirect
-	golang.org/x/sys v0.13.0 // indirect
 )

@@ -20,6 +20,11 @@ type request struct {
 	Value  string `json:"value"`
 	Sent   int64  `json:"sent"`
 	Ended  int64  `json:"ended"` // 0: no response
+
+	// A deletion writes "". A compare-and-set writes only if the key has the value Expected.
+	Compares bool   `json:"-"`
+	Expected string `json:"-"`
+	Refused  bool   `json:"-"`
 }
 
 var register = porcupine.Model{
@@ -38,6 +43,12 @@ var register = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, _ any) (bool, any) {
 		r := input.(request)
+		if r.Refused {
+			return true, state
+		}
+		if r.Compares && r.Expected != state {
+			return r.Ended == 0, state
+		}
 		if r.Write {
 			return true, r.Value
 		}

@@ -69,12 +69,16 @@ func (c *cluster) checkHistory() {
 	}
 }
 
-// checkRecovery ends all faults, and requires that the group becomes healthy, and stays so.
-func (c *cluster) checkRecovery() {
+func (c *cluster) endFaults() {
 	c.inject(healNetwork)
 	for _, m := range c.machines {
 		c.locked(func() { m.disk.stalledUntil, m.disk.failsUntil = time.Time{}, time.Time{} })
 	}
+}
+
+// checkRecovery ends all faults, and requires that the group becomes healthy, and stays so.
+func (c *cluster) checkRecovery() {
+	c.endFaults()
 	began, steady, voters := time.Now(), time.Now(), ""
 	for ; c.failure.Load() == nil; time.Sleep(time.Second) {
 		if c.replaceRefusedFolders(); c.needsRecovery() {

@@ -34,10 +34,15 @@ type cluster struct {
 	ticks             atomic.Int64   // orders the history, because many events share one instant
 	work              sync.WaitGroup // the faults in progress
 	failure           atomic.Pointer[string]
+	report            report
 
 	mu           sync.Mutex // guards the rest, and all machines, disks and connections
 	machines     []*machine
 	links        [machinesMax][machinesMax]link
+	distance     time.Duration                       // the least delay of each link; unlike a fault, it never heals
+	rate         int                                 // likewise, in bytes a second; 0: unlimited
+	busyUntil    [machinesMax][machinesMax]time.Time // when each link will have sent its queue
+	holders      []*holder
 	leader       *machine // that of leaderTerm, the highest so far
 	leaderTerm   uint64
 	lines        []string // of the engines' logs
@@ -65,14 +70,15 @@ func simulate(t *testing.T, seed uint64, play func(*cluster)) {
 	c.runInVirtualTime(t, play)
 	c.checkHistory()
 	if why := c.failure.Load(); why != nil {
-		t.Errorf("seed %d failed: %s", seed, *why)
+		t.Errorf("seed %d failed: %s\n%s", seed, *why, c.report.save(seed))
 	}
 }
 
 func (c *cluster) runInVirtualTime(t *testing.T, play func(*cluster)) {
 	defer time.AfterFunc(5*time.Minute, func() {
-		debug.SetTraceback("all")
-		panic(fmt.Sprintf("seed %d: the clock has stopped; look for a mutex or a busy loop", c.seed))
+		c.report.captureStacks()
+		panic(fmt.Sprintf("seed %d: the clock has stopped; look for a mutex or a busy loop\n%s",
+			c.seed, c.report.save(c.seed)))
 	}).Stop()
 	defer func() { // the engine and the library leave some goroutines to the exit of their process
 		if why := recover(); why != nil && !strings.Contains(fmt.Sprint(why), "blocked goroutines remain") {
@@ -110,15 +116,10 @@ func (c *cluster) locked(work func()) {
 	work()
 }
 
-func (c *cluster) trace(format string, args ...any) {
-	if *simTrace {
-		fmt.Printf("%9.4f %s\n", time.Since(c.began).Seconds(), fmt.Sprintf(format, args...))
-	}
-}
-
 func (c *cluster) fail(format string, args ...any) {
 	if c.failure.CompareAndSwap(nil, new(fmt.Sprintf(format, args...))) {
 		c.trace("FAILURE "+format, args...)
+		c.report.captureStacks()
 	}
 }
 

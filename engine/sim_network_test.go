@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -52,8 +53,18 @@ type link struct {
 	loss      float64
 }
 
+// slowLinks sets the round trip and the rate of all links.
+func (c *cluster) slowLinks(roundTrip time.Duration, mbit float64) {
+	c.trace("LINKS of %v and %v Mbit/s", roundTrip, mbit)
+	defer c.lock()()
+	c.distance = roundTrip / 2
+	c.rate = int(mbit * 1e6 / 8)
+}
+
 // isCut reports whether gossip would give up on this link.
 func (l link) isCut() bool { return time.Until(l.heldUntil) > 3*time.Second }
+
+const segmentBytes = 4 << 10 // on a link with a rate
 
 type segment struct {
 	data []byte // nil ends the stream
@@ -70,6 +81,8 @@ type simConn struct {
 	wake     chan struct{}
 	deadline time.Time
 	closed   bool
+
+	writeDeadline time.Time
 }
 
 func (c *simConn) signal() {
@@ -79,13 +92,19 @@ func (c *simConn) signal() {
 	}
 }
 
-func (c *simConn) send(data []byte) {
+// send returns when the data will have left the queue of its link.
+func (c *simConn) send(data []byte) (sent time.Time) {
 	owner := c.owner
 	l, due := &owner.links[c.owner.index][c.far.owner.index], time.Now()
+	if busy := &owner.busyUntil[owner.index][c.far.owner.index]; owner.rate > 0 {
+		due = due.Add(max(0, time.Until(*busy)) + time.Duration(len(data))*time.Second/time.Duration(owner.rate))
+		*busy = due
+	}
+	sent = due
 	if l.heldUntil.After(due) {
 		due = l.heldUntil
 	}
-	due = due.Add(owner.noise.upTo(owner.latency))
+	due = due.Add(owner.distance + owner.noise.upTo(owner.latency))
 	if owner.noise.chance(l.late[c.kind]) {
 		due = due.Add(owner.noise.upTo(l.delay))
 	}
@@ -94,19 +113,42 @@ func (c *simConn) send(data []byte) {
 	}
 	c.far.inbox = append(c.far.inbox, segment{data, due})
 	c.far.signal()
+	return sent
 }
 
-func (c *simConn) Write(data []byte) (int, error) {
+// Write waits for each full segment, so that connections share the rate of their link.
+func (c *simConn) Write(data []byte) (written int, err error) {
+	size := len(data)
+	c.owner.locked(func() {
+		if c.dialed {
+			c.kind = trafficOf(data)
+			c.far.kind = c.kind
+		}
+		if c.owner.rate > 0 {
+			size = segmentBytes
+		}
+	})
+	for part := range slices.Chunk(data, size) {
+		sent, err := c.writeSegment(part)
+		if err != nil {
+			return written, err
+		}
+		if written += len(part); len(part) == segmentBytes {
+			time.Sleep(time.Until(sent))
+		}
+	}
+	return written, nil
+}
+
+func (c *simConn) writeSegment(data []byte) (sent time.Time, err error) {
 	defer c.owner.lock()()
-	if c.closed {
-		return 0, net.ErrClosed
+	switch {
+	case c.closed:
+		return sent, net.ErrClosed
+	case !c.writeDeadline.IsZero() && time.Now().After(c.writeDeadline):
+		return sent, os.ErrDeadlineExceeded
 	}
-	if c.dialed {
-		c.kind = trafficOf(data)
-		c.far.kind = c.kind
-	}
-	c.send(bytes.Clone(data))
-	return len(data), nil
+	return c.send(bytes.Clone(data)), nil
 }
 
 func (c *simConn) Read(into []byte) (int, error) {
@@ -171,9 +213,18 @@ func (c *simConn) SetReadDeadline(at time.Time) error {
 	return nil
 }
 
-func (c *simConn) SetDeadline(at time.Time) error   { return c.SetReadDeadline(at) }
-func (c *simConn) SetWriteDeadline(time.Time) error { return nil } // writes never block
-func (c *simConn) RemoteAddr() net.Addr             { return &net.TCPAddr{} }
+func (c *simConn) SetWriteDeadline(at time.Time) error {
+	defer c.owner.lock()()
+	c.writeDeadline = at
+	return nil
+}
+
+func (c *simConn) SetDeadline(at time.Time) error {
+	c.SetWriteDeadline(at)
+	return c.SetReadDeadline(at)
+}
+
+func (c *simConn) RemoteAddr() net.Addr { return &net.TCPAddr{} }
 
 // releaseLateResponses is called when Raft changes its state, which is when they do most harm.
 func (p *process) releaseLateResponses() {

@@ -59,7 +59,7 @@ async def test_all_voters_are_replaced_and_three_become_five():
             agents.append(await start(machine, "--raft-expect 5"))
         await voters_become(six[0], "12456")
         await agents.pop().stop()
-        await six[0].until(f"{DOCTOR} || true", "missing Raft voters: web-6; 1 more may fail")
+        await six[0].until(f"{DOCTOR} || true", "missing or behind: web-6; 1 more may fail")
         assert await six[0].run(f"{API}/kv/color?raw") == "blue"
 
 

@@ -42,6 +42,20 @@ class Member:
         except gossip.consensus.LeadLost as lost:
             write(event="lost", name=name, why=str(lost), clock=time.monotonic())
 
+    async def load(self, writers, seconds):
+        """Returns how many writes a second that many writers achieve."""
+
+        async def keep_writing(key):
+            written = 0
+            while time.monotonic() < began + seconds:
+                await self.group.map.set(key, bytes(100))
+                written += 1
+            return written
+
+        began = time.monotonic()
+        counts = await asyncio.gather(*(keep_writing(f"load-{n}") for n in range(writers)))
+        return sum(counts) / (time.monotonic() - began)
+
     async def carry_out(self, do, *, name="", key="", value="", if_version=None, seconds=0.0):
         group = self.group
         match do:
@@ -61,6 +75,8 @@ class Member:
                 }
             case "delete":
                 await group.map.delete(key, timeout=PATIENCE)
+            case "load":
+                return await self.load(value, seconds)
             case "stale":
                 rows, _ = await group.kv.read(key, stale=True)
                 return "".join(row.value.decode() for row in rows)

@@ -31,7 +31,7 @@ KEY = bytes(range(32)) if sys.argv[2] == "tls" else None
 CALLERS = 4
 ECHOES = 12  # of each caller
 BREAK_AFTER_BYTES = 6_000_000
-KINDS = "async", "thread", "raises", "nested", "shared", "cancelled"
+KINDS = "async", "thread", "raises", "nested", "shared", "failover", "cancelled"
 NOISE = Random(0).randbytes(3 << 20)
 
 outcomes: list[str] = []
@@ -61,11 +61,16 @@ async def echo_anywhere(kind: str, value: bytes, checksum: int) -> bytes:
     return await echo(kind, value, checksum)
 
 
+async def echo_with_failover(kind: str, value: bytes, checksum: int) -> bytes:
+    return await echo(kind, value, checksum)
+
+
 def declare(app):
     function = app.function(timeout=60, raises=(KeyError,), concurrency=2)
     return dict.fromkeys(KINDS, function(echo)) | {
         "thread": function(echo_in_thread),
         "shared": app.function(timeout=60, exclusive=False)(echo_anywhere),
+        "failover": app.function(timeout=60, failover=True)(echo_with_failover),
     }
 
 

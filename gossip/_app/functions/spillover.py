@@ -22,8 +22,9 @@ from weakref import WeakKeyDictionary
 from gossip._app import limits
 from gossip._app.context import AppContext
 from gossip._app.functions import responses
+from gossip._app.functions.call_message import Fields, WrappedCallMessage
 from gossip._app.functions.callee import Callee
-from gossip._app.functions.detours import Fields, Send
+from gossip._app.functions.detours import Send
 from gossip._app.functions.executor import Executor
 from gossip._app.functions.responses import FULL, MOVED, NOT_NOW
 from gossip._app.functions.spec import FunctionSpec, spillover_name
@@ -53,7 +54,7 @@ class Spillover:
     ) -> None:
         self._app, self._executor, self._send_call = app, executor, send
         self._ownership, self._failover = executor.handover.ownership, failover
-        self._offer = app.message("function.offer", self._on_offer)
+        self._offer = app.register(WrappedCallMessage("function.offer", self._on_offer))
         self._callees = callees
         self._refusals: WeakKeyDictionary[Peer, dict[str, _Refusal]] = WeakKeyDictionary()
         self._runs: dict[Run, asyncio.TimerHandle | None] = {}
@@ -105,12 +106,12 @@ class Spillover:
         may_wait: bool,
         spec: FunctionSpec,
         to: Peer,
-        data: bytes,
+        data: bytes | memoryview,
         key: bytes,
         *rest: object,
     ) -> bytes:
         response = await self._send_call(
-            spec, to, data, None, *rest, lambda fields: self._offer.encode((may_wait, fields))
+            spec, to, data, None, *rest, lambda fields: self._offer.encode_call(fields, may_wait)
         )
         if may_wait:  # the refusals may be outdated after the wait, so try all members again
             refused.clear()

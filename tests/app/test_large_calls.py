@@ -1,0 +1,113 @@
+"""Large arguments and results stay in their buffers on each path of a call, and arrive whole."""
+
+import asyncio
+import tracemalloc
+from enum import StrEnum
+from random import Random
+
+import pytest
+
+import gossip
+import gossip.sim
+from gossip._app.functions.call_message import CallMessage, Fields, WrappedCallMessage
+from gossip._app.functions.executor import Executor
+from gossip._app.messages import Peer
+from gossip._app.ownership.view import Servers
+from gossip._app.values.codec import pack, unpack
+from gossip._native.values import Buffer
+from gossip.errors import WrongTypeError
+from tests.app.pool import Pool, on
+from tests.app.site import cut
+from tests.support.nodes import serf_node
+
+VALUE = Random(1).randbytes(200_000)
+REST = True, 1.5, b"chain", "trace", 2.5, False
+
+
+async def on_wrapped(peer: Peer, key: bytes, fields: Fields) -> bytes:
+    return b""
+
+
+def test_the_parts_of_a_call_are_the_same_bytes_as_the_whole_message():
+    plain = CallMessage("plain", Executor.on_call.__get__(object()))
+    wrapped = WrappedCallMessage("wrapped", on_wrapped)
+    rest = True, 1, b"", StrEnum("Trace", "text").text, 2.5, False  # two need a conversion
+    for message, *before in (plain,), (wrapped, b"key"):
+        parts = message.encode_call(("echo", view := memoryview(VALUE), *rest), *before)
+        assert parts[1] is view
+        assert b"".join(parts) == message.encode_call(("echo", VALUE, *rest), *before)
+
+
+def test_the_other_fields_of_a_large_call_are_checked():
+    message = WrappedCallMessage("wrapped", on_wrapped)
+
+    def decode(*body):
+        return message.decode(unpack(pack(["wrapped", *body]), message.view_path)[1:])
+
+    key, fields = decode(VALUE, ["echo", VALUE, *REST], "of a later release")
+    assert (key, fields) == (VALUE, ("echo", VALUE, *REST))
+    assert (type(key), type(fields[1])) == (bytes, memoryview)
+    for wrong in ["echo", VALUE], [7, VALUE, *REST], VALUE:
+        with pytest.raises(WrongTypeError):
+            decode(b"key", wrong)
+
+
+@pytest.mark.parametrize("options", [{}, {"failover": True}, {"exclusive": False}])
+@gossip.sim.test(seeds=1)
+async def test_large_values_arrive_whole_from_any_member(world, options):
+    def declare(app, worker):
+        @app.function(**options)
+        async def reverse(key: str, value):
+            assert type(value) is bytes
+            return [worker.name, value[::-1]]
+
+        worker.reverse = reverse
+
+    pool = Pool(world, declare)
+    await pool.add(3)
+    await asyncio.sleep(1)
+    owner, _, third = map(pool.workers.get, Servers(pool.workers).ranking(b"key"))
+    results = {name: [name, VALUE[::-1]] for name in pool.workers}
+    for caller in owner, third:
+        assert await on(caller, caller.reverse.at_owner("key", VALUE)) == results[owner.name]
+        assert await on(caller, caller.reverse.at_all("key", VALUE)) == results
+    if "failover" in options:  # the second member passes the call on
+        cut(world, owner.host, third.host)
+        await asyncio.sleep(1)
+        assert await on(third, third.reverse.at_owner("key", VALUE)) == results[owner.name]
+
+
+@pytest.fixture
+def copies():
+    """Returns a function that says for how many values of 2 MB memory is in use."""
+    slots = [Buffer(1), Buffer(1)]  # so that all other buffers are traced
+    yield lambda: round(tracemalloc.get_traced_memory()[0] / 2e6)
+    tracemalloc.stop()
+    slots.clear()
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("options", [{"failover": True}, {"exclusive": False}])
+async def test_large_arguments_are_not_copied_and_no_error_keeps_them(copies, options):
+    async def fail(key: str, value: bytes) -> None:
+        while_running.append(copies())
+        raise KeyError(key)
+
+    while_running = []
+    value = VALUE * 10
+    server, client = gossip.App("site"), gossip.App("site")
+    declare = {"timeout": 60, "raises": (KeyError,), **options}
+    _, remote = (app.function(**declare)(fail) for app in (server, client))
+    async with (
+        serf_node("a") as a,
+        serf_node("b", a) as b,
+        server.run(a),
+        client.run(b, serve=False),
+    ):
+        tracemalloc.start()
+        with pytest.raises(KeyError) as kept:
+            await remote.at_owner("home", value)
+        errors = [kept.value, *(await remote.at_all("home", value)).values()]
+        await remote.at_all("home", b"")  # replaces the last error that the server keeps
+        assert (len(errors), copies()) == (2, 0)
+    assert max(while_running) == 3  # the buffer of each side, and the function's value

@@ -15,6 +15,8 @@ def print_failure(error, message):
 
 
 def handle(logger, record):
+    if record is None:  # see `make_record`
+        return
     text, arguments = record.msg, record.args  # a filter may change them before it raises
     try:
         type(logger).handle(logger, record)
@@ -26,6 +28,10 @@ def make_record(logger, fallback, *args, **kwargs):
     try:
         return type(logger).makeRecord(logger, *args, **kwargs)
     except Exception as error:
-        record = fallback(*args[:8])  # both take the same first eight arguments
+        try:
+            record = fallback(*args[:8])  # both take the same first eight arguments
+        except Exception:  # as with a mock of `time.time` that has no more values
+            print_failure(error, str(args[4]) % args[5] if args[5] else args[4])
+            return None
         print_failure(error, record.getMessage())
         return record

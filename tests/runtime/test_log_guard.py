@@ -3,6 +3,7 @@
 import inspect
 import logging
 import pickle
+from unittest import mock
 
 import pytest
 
@@ -50,3 +51,9 @@ def test_a_later_patch_of_the_class_of_loggers_applies(log, monkeypatch):
 
 def test_a_guarded_logger_can_be_pickled(log):
     assert pickle.loads(pickle.dumps(log)) is log
+
+
+def test_a_message_goes_to_stderr_if_a_mocked_clock_has_no_more_values(capsys):
+    with mock.patch("time.time", side_effect=[]), mock.patch("time.time_ns", side_effect=[]):
+        guarded_logger("gossip").warning("%s has failed", "web-1")
+    assert "could not log: web-1 has failed" in capsys.readouterr().err

@@ -70,7 +70,8 @@ def main() -> None:
     parser.add_argument("--write", action="store_true", help="put the table into the manual")
     given = parser.parse_args()
     key = gossip.encode_key(gossip.generate_key())
-    with tempfile.TemporaryDirectory() as folder, Network(rtt=RTT) as network:  # type: ignore[no-untyped-call]
+    links = Network(rtt=RTT)  # type: ignore[no-untyped-call]
+    with tempfile.TemporaryDirectory() as folder, links as network:
         hosts = [network.host() for _ in range(3)]
         for host in hosts:
             command = ["env", f"GOSSIP_KEY={key}", sys.executable, "-m", "gossip", "agent"]

@@ -4,6 +4,7 @@ import asyncio
 import tracemalloc
 from enum import StrEnum
 from random import Random
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -11,7 +12,7 @@ import gossip
 import gossip.sim
 from gossip._app.functions.call_message import CallMessage, Fields, WrappedCallMessage
 from gossip._app.functions.executor import Executor
-from gossip._app.messages import Peer
+from gossip._app.messages import Message, Peer
 from gossip._app.ownership.view import Servers
 from gossip._app.values.codec import pack, unpack
 from gossip._native.values import Buffer
@@ -79,9 +80,9 @@ async def test_large_values_arrive_whole_from_any_member(world, options):
 
 @pytest.fixture
 def copies():
-    """Returns a function that says for how many values of 2 MB memory is in use."""
+    """Returns a function that gives the current and the peak memory, in values of 2 MB."""
     slots = [Buffer(1), Buffer(1)]  # so that all other buffers are traced
-    yield lambda: round(tracemalloc.get_traced_memory()[0] / 2e6)
+    yield lambda: [size // 2_000_000 for size in tracemalloc.get_traced_memory()]
     tracemalloc.stop()
     slots.clear()
 
@@ -90,7 +91,7 @@ def copies():
 @pytest.mark.parametrize("options", [{"failover": True}, {"exclusive": False}])
 async def test_large_arguments_are_not_copied_and_no_error_keeps_them(copies, options):
     async def fail(key: str, value: bytes) -> None:
-        while_running.append(copies())
+        while_running.append(copies()[1])
         raise KeyError(key)
 
     while_running = []
@@ -109,5 +110,17 @@ async def test_large_arguments_are_not_copied_and_no_error_keeps_them(copies, op
             await remote.at_owner("home", value)
         errors = [kept.value, *(await remote.at_all("home", value)).values()]
         await remote.at_all("home", b"")  # replaces the last error that the server keeps
-        assert (len(errors), copies()) == (2, 0)
-    assert max(while_running) == 3  # the buffer of each side, and the function's value
+        assert (len(errors), copies()[0]) == (2, 0)
+    assert while_running[0] == 3  # the buffer of each side, and the function's value
+
+
+async def test_the_large_reply_to_any_message_is_sent_and_read_in_place():
+    message = Message("fetch", on_wrapped)
+    head, buffer, tail = message.encode_reply(VALUE)
+    assert (head, type(buffer), tail) == (b"", Buffer, b"")
+    peer = AsyncMock()
+    peer.request.return_value = memoryview(buffer)
+    result = await message.request(peer, 1, b"key", ("echo", b"", *REST))
+    assert (type(result), result) == (bytes, VALUE)
+    *_, takes_view = peer.request.call_args.args
+    assert takes_view is True

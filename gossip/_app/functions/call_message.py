@@ -36,7 +36,7 @@ class CallMessage(Message[..., bytes]):
     def encode_reply(self, result: object) -> Payload:
         if type(result) is LargeResult:
             return _bin32_head(len(result.whole)), result.whole, b""
-        return self.encode_result(result)
+        return super().encode_reply(result)
 
     def decode_result(self, peer: Peer, data: bytes | memoryview) -> bytes:
         if type(data) is memoryview:

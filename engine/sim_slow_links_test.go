@@ -134,3 +134,54 @@ func TestAnIdleConnectionOfRaftStaysOpen(t *testing.T) {
 		c.requireLogged("failed to decode incoming command", 0)
 	})
 }
+
+func TestLargeWritesThatOnlyFillTheSendBufferDoNotKeepADeadConnectionOpen(t *testing.T) {
+	story(t, 3, 0, func(c *cluster) {
+		p := c.followers()[0].process()
+		c.require("a write", p.set("x"))
+		p.silenceConnections()
+		for i := range 4 {
+			time.AfterFunc(time.Duration(i)*time.Second, func() { p.setLarge(chunkBytes) })
+		}
+		c.require("a second attempt", p.callWithin(attemptTimeout+time.Second, "get", query{Key: "x"}, nil))
+	})
+}
+
+func TestRequestsWithShortTimeoutsLeaveAConnectionThatDiedDuringALargeWrite(t *testing.T) {
+	story(t, 3, 0, func(c *cluster) {
+		holder := c.followers()[0]
+		p := holder.process()
+		holder.openSession()
+		c.require("a renewal", holder.renewSession())
+		c.slowLinks(20*time.Millisecond, 1)
+		holder.silenceConnections()
+		c.work.Go(func() { p.callWithin(2*attemptTimeout, "renew", query{Session: "s"}, nil) })
+		p.callWithin(time.Second, "write", command{Op: "set", Key: "load", Value: make([]byte, 100_000)}, nil)
+		c.await("a read", 2*attemptTimeout, func() bool { return p.callWithin(time.Second, "get", query{Key: "x"}, nil) })
+		c.work.Wait()
+	})
+}
+
+func TestARenewalLeavesADeadConnectionWhenAReadTimesOut(t *testing.T) {
+	story(t, 3, 0, func(c *cluster) {
+		holder := c.followers()[0]
+		holder.openSession()
+		c.require("a renewal", holder.renewSession())
+		holder.silenceConnections()
+		c.require("a read", holder.process().callWithin(2*attemptTimeout, "get", query{Key: "x"}, nil))
+		began := time.Now()
+		holder.renewSession()
+		c.require("a prompt response", time.Since(began) < time.Second)
+	})
+}
+
+func TestAClientOpensItsSecondConnectionOnALinkThatHasBecomeSlow(t *testing.T) {
+	story(t, 1, 0, func(c *cluster) {
+		client := c.addMachine()
+		client.role = roleClient
+		client.boot()
+		time.Sleep(10 * time.Second)
+		c.slowLinks(1200*time.Millisecond, 100) // the greeting outlasts the wait for a dial
+		c.awaitWrite(client, 10*time.Second)
+	})
+}

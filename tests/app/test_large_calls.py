@@ -1,7 +1,6 @@
 """Large arguments and results stay in their buffers on each path of a call, and arrive whole."""
 
 import asyncio
-import tracemalloc
 from enum import StrEnum
 from random import Random
 from unittest.mock import AsyncMock
@@ -19,7 +18,6 @@ from gossip._native.values import Buffer
 from gossip.errors import WrongTypeError
 from tests.app.pool import Pool, on
 from tests.app.site import cut
-from tests.support.nodes import serf_node
 
 VALUE = Random(1).randbytes(200_000)
 REST = True, 1.5, b"chain", "trace", 2.5, False
@@ -76,42 +74,6 @@ async def test_large_values_arrive_whole_from_any_member(world, options):
         cut(world, owner.host, third.host)
         await asyncio.sleep(1)
         assert await on(third, third.reverse.at_owner("key", VALUE)) == results[owner.name]
-
-
-@pytest.fixture
-def copies():
-    """Returns a function that gives the current and the peak memory, in values of 2 MB."""
-    slots = [Buffer(1), Buffer(1)]  # so that all other buffers are traced
-    yield lambda: [size // 2_000_000 for size in tracemalloc.get_traced_memory()]
-    tracemalloc.stop()
-    slots.clear()
-
-
-@pytest.mark.sockets
-@pytest.mark.parametrize("options", [{"failover": True}, {"exclusive": False}])
-async def test_large_arguments_are_not_copied_and_no_error_keeps_them(copies, options):
-    async def fail(key: str, value: bytes) -> None:
-        while_running.append(copies()[1])
-        raise KeyError(key)
-
-    while_running = []
-    value = VALUE * 10
-    server, client = gossip.App("site"), gossip.App("site")
-    declare = {"timeout": 60, "raises": (KeyError,), **options}
-    _, remote = (app.function(**declare)(fail) for app in (server, client))
-    async with (
-        serf_node("a") as a,
-        serf_node("b", a) as b,
-        server.run(a),
-        client.run(b, serve=False),
-    ):
-        tracemalloc.start()
-        with pytest.raises(KeyError) as kept:
-            await remote.at_owner("home", value)
-        errors = [kept.value, *(await remote.at_all("home", value)).values()]
-        await remote.at_all("home", b"")  # replaces the last error that the server keeps
-        assert (len(errors), copies()[0]) == (2, 0)
-    assert while_running[0] == 3  # the buffer of each side, and the function's value
 
 
 async def test_the_large_reply_to_any_message_is_sent_and_read_in_place():

@@ -185,3 +185,16 @@ func TestAClientOpensItsSecondConnectionOnALinkThatHasBecomeSlow(t *testing.T) {
 		c.awaitWrite(client, 10*time.Second)
 	})
 }
+
+func TestAServerThatJoinsWhileItProbesForTheLeaderWarnsOfNoFormerGroup(t *testing.T) {
+	story(t, 1, 0, func(c *cluster) {
+		c.slowLinks(400*time.Millisecond, 100)
+		joiner := c.addMachine()
+		joiner.boot()
+		time.Sleep(100 * time.Millisecond) // the first probe has begun
+		c.require("a join", joiner.server().join(c.lastLeader().server().identity().Group) == nil)
+		c.awaitWrite(joiner, 10*time.Second)
+		time.Sleep(time.Second)
+		c.requireLogged("the former Raft group", 0)
+	})
+}

@@ -125,3 +125,82 @@ func TestAReplicaIsBehindFromTenSecondsUntilItIsCurrent(t *testing.T) {
 		}
 	}
 }
+
+// withholdEntries lets a machine get heartbeats and polls, but no entries, from any leader.
+func (m *machine) withholdEntries() {
+	defer m.lock()()
+	for from := range m.machines {
+		l := &m.links[from][m.index]
+		l.late[trafficEntries] = 1
+		l.delay = 1000 * time.Hour
+	}
+}
+
+// requireHealthFor checks a machine's health at each server that has a leader.
+func (m *machine) requireHealthFor(period time.Duration, isHealthy bool) {
+	for began := time.Now(); time.Since(began) < period; time.Sleep(20 * time.Millisecond) {
+		for _, s := range m.servers {
+			now := s.state()
+			for _, each := range now.Servers {
+				if now.Leader != "" && each.Name == m.name && each.Healthy != isHealthy {
+					m.fail("after %v, %s reports healthy=%v for %s", time.Since(began), s.name, each.Healthy, m.name)
+				}
+			}
+		}
+	}
+}
+
+func TestAVoterThatIsFarBehindStaysUnhealthyUnderALeaderThatHasJustRestarted(t *testing.T) {
+	story(t, 3, 0, func(c *cluster) {
+		leader, next, behind := c.lastLeader(), c.followers()[0], c.followers()[1]
+		behind.withholdEntries()
+		c.awaitWrite(leader, 0)
+		time.Sleep(time.Minute)
+		next.powerOff()
+		next.boot()
+		time.Sleep(4 * time.Second)
+		go leader.transferTo(next)
+		behind.requireHealthFor(15*time.Second, false)
+		c.require("a new leader", c.lastLeader() == next)
+		c.inject(healNetwork)
+		time.Sleep(25 * time.Second)
+		c.requireHealthyExcept("")
+	})
+}
+
+func TestAVoterThatIsFarBehindStaysUnhealthyAfterALongElection(t *testing.T) {
+	story(t, 5, 0, func(c *cluster) {
+		behind := c.followers()[0]
+		behind.withholdEntries()
+		c.awaitWrite(c.lastLeader(), 0)
+		time.Sleep(time.Minute)
+		c.lastLeader().powerOff()
+		c.holdLinks(2*faultyTTL, func(_, _ *machine) bool { return true })
+		behind.requireHealthFor(25*time.Second, false)
+		c.awaitWrite(c.lastLeader(), 0)
+	})
+}
+
+func TestTheTenSecondsOfLagCountFromTheWriteAcrossAnElection(t *testing.T) {
+	story(t, 3, 0, func(c *cluster) {
+		leader, next, behind := c.lastLeader(), c.followers()[0], c.followers()[1]
+		time.Sleep(time.Minute) // idle time is no lag
+		behind.withholdEntries()
+		c.awaitWrite(leader, 0)
+		time.AfterFunc(7*time.Second, func() { leader.transferTo(next) })
+		behind.requireHealthFor(9900*time.Millisecond, true)
+		c.require("a new leader", c.lastLeader() == next)
+		time.Sleep(3 * time.Second)
+		behind.requireHealthFor(10*time.Second, false)
+	})
+}
+
+func TestAVoterOfAnIdleGroupStaysHealthyThroughAnElection(t *testing.T) {
+	story(t, 3, 0, func(c *cluster) {
+		c.slowLinks(200*time.Millisecond, 2)
+		leader, voter := c.lastLeader(), c.followers()[0]
+		time.AfterFunc(30*time.Second, leader.powerOff)
+		voter.requireHealthFor(time.Minute, true)
+		c.require("a new leader", c.lastLeader() != leader)
+	})
+}

@@ -206,7 +206,19 @@ async def skip(*_):
 def repeat_after_a_lost_response(patch):
     call = calls.Calls.call
 
-    async def repeating(self, it, **options):
+    class KeepsData:
+        def __init__(self, outgoing):
+            self._outgoing = outgoing
+            self.data = outgoing.take_data()
+
+        def take_data(self):
+            return self.data
+
+        def __getattr__(self, name):
+            return getattr(self._outgoing, name)
+
+    async def repeating(self, outgoing, **options):
+        it = KeepsData(outgoing)
         try:
             return await call(self, it, **options)
         except gossip.RequestError:

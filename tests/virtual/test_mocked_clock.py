@@ -44,3 +44,11 @@ async def test_idle_workers_do_not_call_time_time(world, tmp_path, storage):
     with mock.patch("time.time", record_caller):
         await fault_lasts(120)
     assert not callers
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_idle_node_without_state_does_not_call_time_ns(world):
+    async with gossip.Node("web", topics=True):
+        with mock.patch("time.time_ns", wraps=time.time_ns) as time_ns:
+            await fault_lasts(10)
+    time_ns.assert_not_called()

@@ -66,3 +66,37 @@ async def test_messages_that_are_newer_than_the_gap_cause_no_second_call(world, 
         await asyncio.sleep(1)
         await poll(topic, 3, seen)
     assert seen == ["gap", "2"]
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_reload_that_skips_changed_keys_overwrites_no_newer_message(world):
+    """The advice of docs/topics.md."""
+    database = {"lost": 0, "later": 0}
+    copy = {}
+    changed = set()
+
+    def write(key):
+        database[key] += 1
+        topic.publish(f"{key} {database[key]}".encode())
+
+    async def reload():
+        changed.clear()
+        rows = database.copy()
+        write("later")
+        await asyncio.sleep(1)
+        copy.update({key: rows[key] for key in rows.keys() - changed})
+
+    async with (
+        gossip.Node("web", topics=True) as node,
+        node.topic("prices", on_gap=reload) as topic,
+    ):
+        write("lost")
+        database["lost"] += 1
+        topic._gap()
+        await asyncio.sleep(0.5)
+        with suppress(gossip.TimeoutExpired):
+            while True:
+                key, value = (await topic.get(timeout=5)).data.decode().split()
+                copy[key] = int(value)
+                changed.add(key)
+    assert copy == database == {"lost": 2, "later": 2}

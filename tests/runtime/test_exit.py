@@ -125,6 +125,14 @@ threading.Thread(target=export.at, args=["program"], daemon=True).start()
 began.wait()
 """
 
+DELIVERS_AT_CLOSE = """
+import asyncio, gossip._io.limits, gossip._link.manager
+gossip._io.limits.LOOP_END_SECONDS = 2  # as if the earlier steps had used up the rest
+gossip._link.manager.Links._wait_for_delivery = lambda *_: asyncio.sleep(2.5)
+node = start(topics=True)
+node.leave()
+"""
+
 
 def end_of(program, code=0):
     """Runs a program, and returns the class of the event that ends its membership."""
@@ -146,6 +154,8 @@ def end_of(program, code=0):
         pytest.param(SURVIVES_AN_ERROR, 0, gossip.MemberLeft, id="caught-exception"),
         pytest.param(CALL_RUNS_AT_EXIT, 0, gossip.MemberLeft, id="drain-timeout"),
         pytest.param(THREAD_HANGS_AT_EXIT, 0, gossip.MemberLeft, id="drain-timeout-of-a-thread"),
+        pytest.param(DELIVERS_AT_CLOSE, 0, gossip.MemberLeft, id="slow-link"),
+        pytest.param(DELIVERS_AT_CLOSE + "node.close()", 0, gossip.MemberLeft, id="slow-close"),
         pytest.param(FORKS, 0, gossip.MemberFailed, id="only-a-child-exits"),
         pytest.param(ON_A_DAEMON_THREAD, 0, gossip.MemberLeft, id="daemon-thread"),
     ],

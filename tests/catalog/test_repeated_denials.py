@@ -1,6 +1,7 @@
 """A denial that is set again wins over an earlier `allow`. No other equal value is written."""
 
 import asyncio
+from itertools import cycle
 from types import SimpleNamespace
 
 import pytest
@@ -8,7 +9,7 @@ import pytest
 import gossip
 import gossip.sim
 from gossip.catalog import Intention, Intentions
-from gossip.catalog.intention_store import INTENTION, RecordStore, SignedList
+from gossip.catalog.intention_store import INTENTION, OVERRIDE, RecordStore, SignedList
 from gossip.catalog.intentions import records_of, replacement_steps
 from gossip.servers.http.endpoints import config_entries
 
@@ -130,11 +131,42 @@ async def test_an_unchanged_config_entry_succeeds_with_a_warning_if_there_is_no_
 
 
 @gossip.sim.test(seeds=1)
-async def test_a_denial_that_is_too_long_to_be_renewed_stays_with_a_warning(world, caplog):
-    intentions = Intentions((await world.run(member, "a")).node)
-    description = "x" * (512 * 1024 - 40)
-    for _ in range(2):
-        intentions.set("web", "db", allowed=False, description=description)
-        await asyncio.sleep(4)
-    assert not intentions.allows("web", "db")
-    assert "not written again" in caplog.text
+async def test_steady_renewals_do_not_delay_a_change_that_allows_more_calls(world):
+    async def enforce(name):
+        async with gossip.Node(name, seeds=["a"], state=True) as node:
+            for number in cycle(range(200)):
+                Intentions(node).set(f"web-{number}", "vault", allowed=False)
+                await asyncio.sleep(0.02)
+
+    world.network(delay=(0.03, 0.03))
+    a, _ = await pool_with_rule(world)
+    await world.run(enforce, "c")
+    await asyncio.sleep(10)
+    began = world.now
+    await by_config_entry(a.node, RecordStore(a.node), True)
+    assert world.now - began < 0.2
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_renewal_keeps_the_bytes_that_older_agents_compare(world):
+    a, b = await pool_with_rule(world)
+    [before] = b.node.state.shared.find(INTENTION)
+    await by_set(a.node, None, False)
+    await asyncio.sleep(1)
+    [after] = b.node.state.shared.find(INTENTION)
+    assert after.index > before.index
+    assert after.value == before.value
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_renewal_also_wins_in_the_record_that_overrides_a_configuration_file(world):
+    a, b = await pool_with_rule(world)
+    RecordStore(a.node).bootstrap(records_of([Intention("web", "db", True)]))
+    await asyncio.sleep(1)
+    world.partition([a], [b])
+    await by_set(a.node, None, True)
+    await asyncio.sleep(1)
+    await by_set(b.node, None, False)
+    world.heal()
+    await asyncio.sleep(60)
+    assert b"deny" in a.node.state.shared[f"{OVERRIDE}{INTENTION}web/db"]

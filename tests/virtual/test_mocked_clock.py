@@ -52,3 +52,15 @@ async def test_an_idle_node_without_state_does_not_call_time_ns(world):
         with mock.patch("time.time_ns", wraps=time.time_ns) as time_ns:
             await fault_lasts(10)
     time_ns.assert_not_called()
+
+
+@pytest.mark.parametrize("setting", ["store", "state_path"])
+@gossip.sim.test(seeds=1)
+async def test_records_are_saved_after_a_mock_of_time_ns_has_run_out(world, tmp_path, setting):
+    settings = {"state": True, setting: str(tmp_path / "saved")}
+    async with gossip.Node("web", **settings) as node:
+        with mock.patch("time.time_ns", side_effect=[]):
+            await fault_lasts(10)
+        node.state.shared["flag"] = b"on"
+    async with gossip.Node("web", **settings) as node:
+        assert node.state.shared["flag"] == b"on"

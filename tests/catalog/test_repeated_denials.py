@@ -170,3 +170,16 @@ async def test_a_renewal_also_wins_in_the_record_that_overrides_a_configuration_
     world.heal()
     await asyncio.sleep(60)
     assert b"deny" in a.node.state.shared[f"{OVERRIDE}{INTENTION}web/db"]
+
+
+@pytest.mark.parametrize(
+    ("prefix", "is_change"), [(INTENTION, True), (OVERRIDE + INTENTION, True), ("firewall/", False)]
+)
+@gossip.sim.test(seeds=1)
+async def test_only_an_intention_changes_by_an_equal_write_of_a_member(world, prefix, is_change):
+    records = [host.node.state.shared for host in await pool_with_rule(world)]
+    for shared in records:
+        shared[f"{prefix}a/b"] = b'{"Action": "deny"}'
+    before = [shared.index_of(prefix) for shared in records]
+    await asyncio.sleep(5)
+    assert ([shared.index_of(prefix) for shared in records] != before) is is_change

@@ -27,3 +27,22 @@ async def test_a_closed_port_is_reported_unless_its_worker_may_have_ended(is_sus
         ports = range(first.address.port, first.address.port + 2)
         await check._check_host("127.0.0.1", [here.member("worker")], ports)
         assert [each.code for each in here.problems() if each.code == "ports"] == codes
+
+
+@pytest.mark.parametrize(("has_restarted", "codes"), [(False, ["ports"]), (True, [])])
+async def test_the_check_outlasts_a_short_suspicion_of_the_worker(has_restarted, codes):
+    class BrieflySuspect(Reachability):
+        tries = 0
+
+        async def _has_only(self, first, members):
+            self.tries += 1
+            return not (has_restarted and self.tries > 4)
+
+        def _still_runs(self, member):
+            return self.tries >= 4
+
+    async with node("here") as here:
+        config = gossip.Config(probe_interval=0.02, probe_timeout=0.01)
+        check = BrieflySuspect(here._driver, config)
+        await check._check_host("127.0.0.1", here.alive(), range(7946, 7948))
+        assert [each.code for each in here.problems() if each.code == "ports"] == codes

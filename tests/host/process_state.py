@@ -23,6 +23,7 @@ import socket
 import sqlite3
 import sys
 import threading
+import typing  # noqa: F401 - it adds to copyreg, and asyncio no longer imports it in Python 3.15
 import warnings
 from contextlib import suppress
 from pathlib import Path

@@ -7,6 +7,7 @@ gets SET with GET: it has no TLS, and only its client converts the value.
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import sys
 from collections.abc import Awaitable, Callable, Iterator
@@ -107,9 +108,16 @@ def test_a_call_beside_redis_and_grpcio(
         for call in calls.values():
             assert await call() == value
 
-    benchmark.pedantic(lambda: servers.runner.run(measure()), rounds=ROUNDS)
+    # A full collection of pytest's objects takes a third as long as all of Redis's calls of 100 KB,
+    # and chance decides which peer pays for it. The objects of the calls are still collected.
+    gc.freeze()
+    gc.collect()
+    try:
+        benchmark.pedantic(lambda: servers.runner.run(measure()), rounds=ROUNDS)
+    finally:
+        gc.unfreeze()
     servers.runner.run(check())
-    # Sums, because the garbage collector's share of a large call comes in few, long pauses.
+    # Sums, because a median would leave out the rounds that have a full collection.
     ours, grpcio, in_redis = (sum(each) / ROUNDS for each in zip(*rounds, strict=True))
     name = f"echo_{size}_{servers.security}"
     figures.put(f"{name}_grpc", ours / grpcio)

@@ -6,6 +6,7 @@ import (
 	"log"
 	"os"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -26,19 +27,39 @@ func cpuSeconds() float64 {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano()).Seconds()
 }
 
-// seeing counts the nodes but `without` that see so many members.
-func seeing(nodes []*memberlist.Memberlist, without, members int) (count int) {
-	for i, node := range nodes {
-		if i != without && node.NumMembers() == members {
-			count++
-		}
-	}
-	return count
+// memberEvents counts the nodes that have seen one member join and leave. A node's number of
+// members cannot show a death: the node may not have heard of some other member yet.
+type memberEvents struct {
+	name          string
+	joins, leaves atomic.Int32
 }
 
-// waitFor polls until `count` nodes see so many members, or patience ends: seconds since start.
-func waitFor(nodes []*memberlist.Memberlist, without, members, count int, start time.Time) float64 {
-	for seeing(nodes, without, members) < count && time.Since(start) < patience {
+func (events *memberEvents) NotifyJoin(node *memberlist.Node) {
+	if node.Name == events.name {
+		events.joins.Add(1)
+	}
+}
+
+func (events *memberEvents) NotifyLeave(node *memberlist.Node) {
+	if node.Name == events.name {
+		events.leaves.Add(1)
+	}
+}
+
+func (*memberEvents) NotifyUpdate(*memberlist.Node) {}
+
+func allSeeAll(nodes []*memberlist.Memberlist) bool {
+	for _, node := range nodes {
+		if node.NumMembers() != len(nodes) {
+			return false
+		}
+	}
+	return true
+}
+
+// waitFor polls until done is true, or patience ends: seconds since start.
+func waitFor(done func() bool, start time.Time) float64 {
+	for !done() && time.Since(start) < patience {
 		time.Sleep(pollEvery)
 	}
 	return time.Since(start).Seconds()
@@ -51,6 +72,7 @@ func runSwarm(text string) any {
 		log.Fatal(err)
 	}
 	nodes := make([]*memberlist.Memberlist, count)
+	dead, events := count/2, &memberEvents{}
 	for i := range nodes {
 		config := memberlist.DefaultLANConfig()
 		config.Name = fmt.Sprintf("node-%03d", i)
@@ -59,6 +81,11 @@ func runSwarm(text string) any {
 		config.AdvertiseAddr = "127.0.0.1"
 		config.AdvertisePort = 0
 		config.Logger = log.New(io.Discard, "", 0)
+		if i == dead {
+			events.name = config.Name
+		} else {
+			config.Events = events
+		}
 		if nodes[i], err = memberlist.Create(config); err != nil {
 			log.Fatal(err)
 		}
@@ -70,18 +97,17 @@ func runSwarm(text string) any {
 			fmt.Fprintln(os.Stderr, err)
 		}
 	}
-	result := map[string]float64{"joined": waitFor(nodes, -1, count, count, start)}
+	result := map[string]float64{"joined": waitFor(func() bool { return allSeeAll(nodes) }, start)}
 	result["joined_cpu"] = cpuSeconds() - cpu
 	cpu = cpuSeconds()
 	time.Sleep(restTime)
 	result["rest_cpu"] = (cpuSeconds() - cpu) / restTime.Seconds()
-	dead := count / 2
 	start, cpu = time.Now(), cpuSeconds()
 	if err := nodes[dead].Shutdown(); err != nil {
 		log.Fatal(err)
 	}
-	result["first"] = waitFor(nodes, dead, count-1, 1, start)
-	result["all"] = waitFor(nodes, dead, count-1, count-1, start)
+	result["first"] = waitFor(func() bool { return events.leaves.Load() > 0 }, start)
+	result["all"] = waitFor(func() bool { return events.leaves.Load() == events.joins.Load() }, start)
 	result["death_cpu"] = cpuSeconds() - cpu
 	return result
 }

@@ -10,6 +10,7 @@ import (
 	"bufio"
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"sync"
 )
@@ -63,6 +64,8 @@ func run() error {
 			return fmt.Errorf("command: %w", err)
 		}
 		if command.Do == "shutdown" {
+			// Shutdown does not cancel the timers of nacks, which then log that the socket is closed.
+			peer.logger.SetOutput(io.Discard)
 			err := peer.list.Shutdown()
 			out.write(reply(command.ID, nil, err))
 			return err

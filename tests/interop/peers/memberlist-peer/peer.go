@@ -20,6 +20,7 @@ type peer struct {
 	transport *deafTransport
 	delegate  *delegate
 	queue     *memberlist.TransmitLimitedQueue
+	logger    *log.Logger
 	created   atomic.Bool // the library asks its delegate for broadcasts before Create has returned
 }
 
@@ -59,6 +60,7 @@ func start(settings *settings, out *output) (*peer, error) {
 	p := &peer{
 		keyring:   keyring,
 		transport: transport,
+		logger:    logger,
 		delegate:  &delegate{out: out, meta: settings.Meta, state: settings.State, ack: settings.AckPayload},
 	}
 	p.queue = &memberlist.TransmitLimitedQueue{NumNodes: p.size, RetransmitMult: config.RetransmitMult}

@@ -1,18 +1,12 @@
 """Heavy traffic between workers that are 30 ms apart, on links of 20 Mbit/s."""
 
 import asyncio
-import importlib.util
 import random
-import runpy
 from bisect import bisect_left
 from collections import Counter
-from contextlib import contextmanager
 from functools import partial
-from pathlib import Path
-from unittest.mock import patch
 
 import gossip
-from gossip._virtual import tcp
 from tests.app.pool import Pool, on
 from tests.compare.programs import aging
 from tests.compare.programs.trouble import Trouble
@@ -23,25 +17,9 @@ VALUE = bytes(100_000)
 ENTRIES = 300
 
 
-@contextmanager
 def slow_links(world):
     world.network(delay=(0.014, 0.016))
-    if importlib.util.find_spec("gossip._virtual.bandwidth"):
-        world.network(bandwidth=BANDWIDTH)
-        yield
-        return
-    # 0.10.0 lacks the setting. With the checkout's model, both builds have the same links.
-    model = Path(__file__).parents[3] / "gossip/_virtual/bandwidth.py"
-    bandwidth = runpy.run_path(str(model))["Bandwidth"]()
-    bandwidth.bytes_per_second = BANDWIDTH / 8
-
-    def send(self, segment):
-        if segment == tcp.RESET:
-            bandwidth.discard(self._enqueue)
-        bandwidth.send(self._host, self.peer._host, segment, self._enqueue)
-
-    with patch.multiple(tcp.Connection, create=True, _enqueue=tcp.Connection._send, _send=send):
-        yield
+    world.network(bandwidth=BANDWIDTH)
 
 
 async def repeat(action, rate, until):
@@ -65,12 +43,12 @@ async def hot_limit(rate, world):
         if result:
             admitted.append((began, world.now))
 
-    with slow_links(world):
-        workers = await Pool(world, declare).add(3)
-        await asyncio.sleep(3)
-        end = world.now + 5
-        load = partial(repeat, rate=rate / 3, until=lambda: world.now > end)
-        await asyncio.gather(*(on(each, load(partial(take, each))) for each in workers))
+    slow_links(world)
+    workers = await Pool(world, declare).add(3)
+    await asyncio.sleep(3)
+    end = world.now + 5
+    load = partial(repeat, rate=rate / 3, until=lambda: world.now > end)
+    await asyncio.gather(*(on(each, load(partial(take, each))) for each in workers))
     admitted.sort()
     most = max(
         sum(ended < began + 1 for _, ended in admitted[at : bisect_left(admitted, (began + 1,))])
@@ -128,20 +106,20 @@ async def deploy(traffic, pause, world):
         if "a busy topic" in traffic and worker is not listener:
             on(worker, repeat(partial(publish, worker), 10, until))
 
-    with slow_links(world):
-        pool = Pool(world, declare)
-        listener, *replaced = await pool.add(3)
-        on(listener, listen(listener))
-        await asyncio.sleep(3)
-        await asyncio.gather(*(on(listener, listener.create.at_owner(n)) for n in range(ENTRIES)))
-        for worker in listener, *replaced:
-            start_load(worker)
-        for worker in replaced:
-            start_load(*await pool.add())
-            await asyncio.sleep(pause)
-            await pool.stop(worker)
-        has_ended.set()
-        await asyncio.sleep(40)
+    slow_links(world)
+    pool = Pool(world, declare)
+    listener, *replaced = await pool.add(3)
+    on(listener, listen(listener))
+    await asyncio.sleep(3)
+    await asyncio.gather(*(on(listener, listener.create.at_owner(n)) for n in range(ENTRIES)))
+    for worker in listener, *replaced:
+        start_load(worker)
+    for worker in replaced:
+        start_load(*await pool.add())
+        await asyncio.sleep(pause)
+        await pool.stop(worker)
+    has_ended.set()
+    await asyncio.sleep(40)
     kept = {key for worker in pool.workers.values() for key in worker.entries}
     measures = "failed small calls", "failed large calls", "lost messages"
     return {"lost entries": ENTRIES - len(kept), **{name: counts[name] for name in measures}}

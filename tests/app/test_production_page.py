@@ -29,7 +29,7 @@ def documented(fault, store):
     for row in rows:
         name = row[0][1:].partition("]")[0] or name
         if row[1] in (store, "either"):
-            cells[name] = row[head.index(fault)].partition(", but see")[0]
+            cells[name] = row[head.index(fault)].partition(", ")[0]  # without its caveat
     return cells
 
 

@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePath
 
+from gossip._util.redaction import redact
 from gossip.errors import ArgumentError, KeyringError, WrongTypeError
 from gossip.keys import given_keys
 from gossip.members import (
@@ -122,7 +123,10 @@ def key_problem(value: object) -> str | None:
 def path_problem(value: object) -> str | None:
     text = str(value) if isinstance(value, PurePath) else value
     valid = text is None or (isinstance(text, str) and text and "\0" not in text)
-    return None if valid else f"must be a path, as text or from pathlib, not {value!r}"
+    if valid:
+        return None
+    shown = "bytes" if isinstance(value, bytes | bytearray) else redact(repr(value))  # maybe a key
+    return f"must be a path, as text or from pathlib, not {shown}"
 
 
 STORE_SCHEMES = ("postgresql://", "postgres://")

@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.serialization import (
 import gossip
 from gossip._tls.ca import Leaf, to_pem
 from gossip._tls.spiffe import ServiceName, parse_spiffe_uri
+from gossip._util.redaction import redact
 
 _LOAD_ERRORS = OSError, ValueError, TypeError, UnsupportedAlgorithm, x509.ExtensionNotFound
 
@@ -48,7 +49,8 @@ class ExternalCA:
                 leaves[service] = _parse_leaf(text, ServiceName(service, self._datacenter), roots)
         except _LOAD_ERRORS as error:
             reason = error.strerror if isinstance(error, OSError) else error
-            raise gossip.ConfigError({setting: f"{file} cannot be used: {reason}"}) from None
+            problem = f"{redact(file)} cannot be used: {reason}"
+            raise gossip.ConfigError({setting: problem}) from None
         self.version += roots != self._roots
         self.edition += leaves != self._leaves
         self._roots, self._leaves = roots, leaves

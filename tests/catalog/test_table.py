@@ -126,3 +126,19 @@ def test_records_that_are_no_services_are_left_out_and_named() -> None:
     found.learn(CHECK, RecordChanged(Record("b", CHECK + "x", b'{"Name":"x","Status":"fine"}')))
     assert found.services() == {}
     assert found.misfits == {"a": "service/0: it is not JSON", "b": "check/x: Status is 'fine'"}
+
+
+def test_the_list_of_services_gets_a_new_index_when_a_check_shows_or_hides_an_instance() -> None:
+    found = catalog("a")
+    found.learn(SERVICE, service("a", "web", check_ids=("up",)))
+    for change, moves in (
+        (check("a", "up", Health.CRITICAL, "web"), True),
+        (check("a", "up", Health.PASSING, "web"), False),
+        (check("a", "extra", Health.CRITICAL, "web"), False),
+        (check("a", "up", Health.PASSING, "db"), True),
+        (check("a", "up", Health.PASSING, "web"), True),
+        (RecordDeleted("a", CHECK + "up"), True),
+    ):
+        listed, index = found.services(), found.index_of(SERVICES)
+        found.learn(CHECK, change)
+        assert (found.services() != listed, found.index_of(SERVICES) > index) == (moves, moves)

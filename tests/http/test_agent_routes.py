@@ -16,6 +16,7 @@ from gossip.agent.settings import AgentConfig
 from gossip.servers.http import Server
 from tests.support.catalog_nodes import SECONDS_MAX, services
 from tests.support.http_client import ask, server
+from tests.support.waiting import nothing_happens
 
 WEB = {"Name": "web", "Tags": ["v1"], "Check": {"TTL": "1h", "Status": "passing"}}
 KEY, OTHER = (gossip.encode_key(gossip.generate_key()) for _ in range(2))
@@ -115,6 +116,28 @@ async def test_an_event_that_is_fired_at_one_agent_is_listed_at_those_it_is_for(
         for bad in ("?node=(", "?tag=v1", ""):
             path = f"event/fire/{'x' if bad else ''}{bad}"
             assert (await ask(a.address, path, b"")).status == 400
+
+
+async def test_a_watch_of_one_name_gets_the_index_of_that_names_last_event(monkeypatch) -> None:
+    monkeypatch.setattr("gossip.servers.http.event_log.EVENTS_MAX", 3)
+
+    async def fire(name):
+        before = (await ask(a.address, "event/list")).index
+        await ask(a.address, f"event/fire/{name}", b"")
+        return (await ask(a.address, f"event/list?index={before}")).index
+
+    async with asyncio.timeout(SECONDS_MAX), server("a") as a:
+        path = "event/list?name=deploy"
+        first = await fire("deploy")
+        waiting = asyncio.create_task(ask(a.address, f"{path}&index={first}"))
+        assert await fire("flush") != first
+        await nothing_happens(waiting, seconds=0.02)
+        second = await fire("deploy")
+        assert (await waiting).index == second
+        assert len((await ask(a.address, path)).json) == 2
+        await fire("flush")  # drops the first deploy
+        found = await ask(a.address, path)
+        assert (len(found.json), found.index) == (1, second)
 
 
 async def test_an_event_may_have_a_name_that_is_no_utf_8() -> None:

@@ -115,3 +115,22 @@ async def test_py_consul_registers_them() -> None:
 
     async with server("a") as a:
         await asyncio.to_thread(program, *a.address)
+
+
+@pytest.mark.parametrize(("service_id", "instances"), [("db", 0), ("", 1)])
+async def test_a_deregistration_with_both_ids_removes_the_service(service_id, instances) -> None:
+    async with server("a") as a:
+        await ask(a.address, "catalog/register", DB)
+        body = {"Node": DB["Node"], "ServiceID": service_id, "CheckID": "up"}
+        await ask(a.address, "catalog/deregister", body)
+        catalog = a.services.look()
+        assert len(catalog.find("db")) == instances
+        assert catalog.checks_on(catalog.host(DB["Node"])) == []
+
+
+async def test_a_check_with_an_id_needs_no_name() -> None:
+    async with server("a") as a:
+        await ask(a.address, "catalog/register", DB)
+        check = {"CheckID": "up", "ServiceID": "db", "Status": "critical"}
+        await ask(a.address, "catalog/register", DB | {"Check": check})
+        assert a.services.find("db")[0].status is Health.CRITICAL

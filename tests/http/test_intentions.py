@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from urllib.parse import quote
 
 import pytest
 
@@ -102,3 +103,50 @@ async def test_old_clients_name_an_intention_by_its_id() -> None:
         assert (await ask(a.address, path)).json == rule | {"Action": "allow"}
         assert (await ask(a.address, path, method="DELETE")).json is True
         assert (await ask(a.address, path)).status == 404
+
+
+async def test_an_update_by_id_may_repeat_the_names_but_not_change_them() -> None:
+    async with server("a") as a:
+        rule = {"SourceName": "old", "DestinationName": "db", "Action": "deny"}
+        made = await ask(a.address, "connect/intentions", rule, method="POST")
+        for names, status, action in (
+            ({"SourceName": "new"}, 400, "deny"),
+            ({"DestinationName": "cache"}, 400, "deny"),
+            ({"SourceName": "OLD", "DestinationName": ""}, 200, "allow"),
+        ):
+            update = rule | names | {"Action": "allow"}
+            reply = await ask(a.address, f"connect/intentions/{made.json['ID']}", update)
+            [stored] = (await ask(a.address, "connect/intentions")).json
+            assert (reply.status, stored["SourceName"], stored["Action"]) == (status, "old", action)
+
+
+async def test_the_list_has_only_the_intentions_that_match_its_filter() -> None:
+    async with server("a") as a:
+        await ask(a.address, PATH.format("web", "db"), {"Action": "allow", "Meta": {"by": "ops"}})
+        await ask(a.address, PATH.format("*", "*"), {"Action": "deny"})
+        for expression, sources in (
+            ("DestinationName == db", ["web"]),
+            ("Meta.by == ops", ["web"]),
+            ("Precedence != 9", ["*"]),
+            ('SourcePeer == "" and SourcePartition is empty', ["web", "*"]),
+            ("", ["web", "*"]),
+        ):
+            found = await ask(a.address, f"connect/intentions?filter={quote(expression)}")
+            assert [each["SourceName"] for each in found.json] == sources, expression
+        assert (await ask(a.address, "connect/intentions?filter=Source==web")).status == 400
+
+
+@pytest.mark.parametrize("default", [False, True])
+async def test_an_intention_admits_no_caller_of_another_namespace(default) -> None:
+    async with services("a") as a, Server(a, "127.0.0.1:0", allow_calls=default) as served:
+        await ask(served.address, PATH.format("web", "db"), {"Action": "allow"})
+        await ask(served.address, PATH.format("job", "db"), {"Action": "deny"})
+        for namespace, name, allowed in (
+            ("default", "web", True),
+            ("team", "web", default),
+            ("team", "job", False),
+        ):
+            uri = f"spiffe://example.org/ns/{namespace}/dc/dc1/svc/{name}"
+            call = {"Target": "db", "ClientCertURI": uri}
+            reply = await ask(served.address, "agent/connect/authorize", call)
+            assert reply.json["Authorized"] is allowed, uri

@@ -94,12 +94,12 @@ def require_valid(given: tuple[T | None, list[ValidationIssue]]) -> T:
         begin = "Request decode failed: " if text.startswith("json: ") else ""  # Consul's wording
         raise HTTPError(501 if is_missing else 400, begin + text)
     for issue in issues:
-        _warn(re.sub(r"\[\d+\]", "", issue.text))
+        warn_once(re.sub(r"\[\d+\]", "", issue.text))
     return found
 
 
 @lru_cache(256)
-def _warn(text: str) -> None:
+def warn_once(text: str) -> None:
     """Logs each warning once, since clients repeat the same request."""
     _log.warning("in a request, %s", text)
 

@@ -1,0 +1,56 @@
+"""A part of a write that the agent accepts, but cannot carry out, is logged."""
+
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+import gossip
+from gossip.servers.http import Server
+from gossip.servers.http.params import warn_once
+from tests.support.catalog_nodes import services
+from tests.support.http_client import ask, server
+from tests.support.waiting import until
+
+
+@pytest.fixture(autouse=True)
+def forget_warnings():
+    warn_once.cache_clear()
+
+
+async def test_force_leave_with_wan_removes_no_member_of_the_local_pool(caplog):
+    async with server("a") as a, services("b", a.services.node) as b:
+        node = a.services.node
+        await until(lambda: node.member("b"))
+        await b.node.close()
+        await until(lambda: node.member("b").status is gossip.Status.FAILED)
+        assert (await ask(a.address, "agent/force-leave/b?wan=1", b"")).status == 200
+        assert node.member("b").status is gossip.Status.FAILED
+        assert "`wan` does nothing" in caplog.text
+        await ask(a.address, "agent/force-leave/b?wan=false", b"")
+        assert node.member("b").status is gossip.Status.LEFT
+
+
+async def test_a_write_with_a_namespace_header_warns_once(caplog):
+    async with server("a") as a:
+        for name, warnings in ("default", 0), ("team", 1), ("team", 1):
+            assert (await ask(a.address, "kv/a", b"1", X_Consul_Namespace=name)).json is True
+            assert caplog.text.count("X-Consul-Namespace does nothing") == warnings
+
+
+async def test_an_external_check_that_names_another_node_warns(caplog):
+    async with server("a") as a:
+        for name in "", "DB", "other":
+            body = {"Node": "db", "Address": "10.0.0.9", "Check": {"Name": "up", "Node": name}}
+            assert (await ask(a.address, "catalog/register", body)).json is True
+            assert ("Node does nothing" in caplog.text) == (name == "other")
+
+
+async def test_a_session_warns_of_checks_that_its_node_checks_override(caplog):
+    keys = SimpleNamespace(open=AsyncMock(return_value="1"))
+    group = SimpleNamespace(status=SimpleNamespace(leader="a"), kv=keys)
+    async with services("a") as own, Server(own, "127.0.0.1:0", group=group) as served:
+        for name in "serfHealth", "disk":
+            body = {"NodeChecks": ["serfHealth"], "Checks": [name]}
+            assert (await ask(served.address, "session/create", body)).status == 200
+            assert ("Checks does nothing" in caplog.text) == (name == "disk")

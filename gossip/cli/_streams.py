@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import io
 import os
 import stat
 import sys
+from typing import Any
 
 
 def is_output_a_pipe() -> bool:
@@ -32,3 +34,24 @@ def drop_unwritable_output() -> None:
             stream.flush()
         except OSError:
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+
+
+class _WriteAllFile(io.FileIO):
+    """An unbuffered file whose `write` writes all data, or raises OSError."""
+
+    def write(self, data: Any) -> int:
+        view = memoryview(data).cast("B")
+        written = 0
+        while written < len(view):
+            written += super().write(view[written:])
+        return written
+
+
+def fail_on_short_writes() -> None:
+    """Makes standard output raise OSError if the disk fills in the middle of a write. With
+    PYTHONUNBUFFERED, Python drops the rest of that write without an error."""
+    output = sys.stdout
+    is_unbuffered = isinstance(getattr(output, "buffer", None), io.FileIO)
+    if is_unbuffered and stat.S_ISREG(os.fstat(output.fileno()).st_mode):
+        file = _WriteAllFile(output.fileno(), "w", closefd=False)
+        sys.stdout = io.TextIOWrapper(file, output.encoding, output.errors, write_through=True)

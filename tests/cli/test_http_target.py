@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from click.testing import CliRunner
 
-from gossip.cli import intention, snapshot, watch
+from gossip.cli import _rpc_client, intention, snapshot, watch
 from gossip.cli.main import main
 from tests.support.http_client import server
 
@@ -31,12 +31,13 @@ def targets(monkeypatch):
     """Records where a command would connect to, and ends it there."""
     found = []
 
-    def stop(address, *_):
+    def stop(address, *_, **__):
         found.append(getattr(address, "http_addr", address).removeprefix("http://"))
         raise SystemExit
 
     monkeypatch.setattr(intention, "AgentClient", stop)
     monkeypatch.setattr(watch, "AgentClient", stop)
+    monkeypatch.setattr(_rpc_client, "Client", stop)
     monkeypatch.setattr(snapshot.Endpoint, "request", stop)
     return found
 
@@ -72,3 +73,30 @@ def test_another_spelling_of_the_same_agent_gets_no_warning(run, targets, comman
 def test_an_option_before_the_subcommand_of_snapshot_counts_too(run, targets):
     said = run("snapshot --http 127.0.0.8:1 save FILE", CONSUL_HTTP_ADDR="[").stderr
     assert (targets, said) == (["127.0.0.8:1"], "")
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.parametrize("variable", ["GOSSIP_RPC_ADDR", "SERF_RPC_ADDR"])
+def test_an_http_command_warns_if_an_rpc_variable_names_another_host(
+    run, targets, command, variable
+):
+    assert f"{variable} names 127.0.0.9:7373" in run(command, **{variable: "127.0.0.9:7373"}).stderr
+    for address in "localhost:7374", "0.0.0.0:7373", "[::1]:7373":
+        assert run(command, **{variable: address}).stderr == ""
+
+
+@pytest.mark.parametrize(
+    "command", ["kv put a 1", "kv delete a", "kv import []", "maint on", "leave"]
+)
+@pytest.mark.parametrize("variable", NO_VARIABLES)
+def test_a_change_by_rpc_warns_if_an_http_variable_names_another_host(
+    run, targets, command, variable
+):
+    other = {variable: "127.0.0.9:8500"}
+    assert f"{variable} names 127.0.0.9:8500" in run(command, **other).stderr
+    assert targets == ["127.0.0.1:7373"]
+    assert run(f"{command} --rpc-addr 127.0.0.1", **other).stderr == ""
+    assert run(command, GOSSIP_RPC_ADDR="127.0.0.1", **other).stderr == ""
+    assert run("kv export", **other).stderr == ""
+    for address in "https://localhost:8501", "unix:///run/consul.sock":
+        assert run(command, **{variable: address}).stderr == ""

@@ -70,6 +70,17 @@ def test_output_that_cannot_be_written_is_one_line(arguments, unbuffered, monkey
     assert (done.returncode, done.stderr) == (1, "Error: No space left on device\n")
 
 
+@pytest.mark.parametrize(
+    ("room", "code", "error"), [(44, 1, "Error: File too large\n"), (45, 0, "")]
+)
+def test_unbuffered_output_that_is_cut_short_fails_the_command(tmp_path, room, code, error) -> None:
+    with (tmp_path / "key").open("w") as file:
+        command = ["prlimit", f"--fsize={room}", sys.executable, "-uBm", "gossip", "keygen"]
+        done = subprocess.run(command, stdout=file, stderr=subprocess.PIPE, text=True)
+    assert (done.returncode, done.stderr) == (code, error)
+    assert (tmp_path / "key").stat().st_size == room
+
+
 def test_help_lists_all_commands_and_loads_nothing_else() -> None:
     program = """
 import sys

@@ -1,0 +1,155 @@
+"""A stop deletes no row, however and whenever the calls and tasks that it has cancelled end."""
+
+import asyncio
+from contextlib import suppress
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+import gossip
+import gossip.sim
+from tests.app.counters import KEYS as ALL_KEYS
+from tests.app.counters import URL, count, counter, each_is, stored
+from tests.app.fleet import forever
+from tests.app.pool import Pool, on
+
+KEYS = ALL_KEYS[:4]
+
+
+async def reads_in_its_finally(views, page):
+    try:
+        await forever()
+    finally:
+        dict(views)[page]
+
+
+async def raises_in_its_finally(views, page):
+    try:
+        await forever()
+    finally:
+        raise ConnectionError
+
+
+async def returns(views, page):
+    with suppress(asyncio.CancelledError):
+        await forever()
+
+
+async def adds_ten(views, page):
+    await returns(views, page)
+    views[page] += 10
+
+
+async def deletes(views, page):
+    await returns(views, page)
+    del views[page]
+
+
+async def returns_late(views, page):
+    await returns(views, page)
+    await asyncio.sleep(5)
+
+
+async def cleans_up_slowly(views, page):
+    try:
+        await forever()
+    finally:
+        await asyncio.sleep(5)
+
+
+def declare(app, worker, code):
+    counter(app, worker)
+    worker.settings["drain_timeout"] = 1
+
+    @app.function(handover=worker.views, timeout=100)
+    async def wait(page: str) -> None:
+        await code(worker.views, page)
+
+    worker.wait = wait
+
+
+async def call_each(call):
+    await asyncio.gather(*map(call, KEYS), return_exceptions=True)
+
+
+@pytest.mark.parametrize("how", ["at_owner", "at_all"])
+@pytest.mark.parametrize(
+    ("code", "rows"),
+    [
+        (reads_in_its_finally, each_is(1, KEYS)),
+        (raises_in_its_finally, each_is(1, KEYS)),
+        (returns, each_is(1, KEYS)),
+        (adds_ten, each_is(11, KEYS)),
+        (deletes, []),
+    ],
+    ids=lambda each: getattr(each, "__name__", ""),
+)
+@gossip.sim.test(seeds=1)
+async def test_a_cancelled_call_saves_only_what_it_has_changed(world, how, code, rows):
+    pool = Pool(world, partial(declare, code=code))
+    [worker], [client] = await pool.add(), await pool.add(serve=False)
+    await count(worker, KEYS)
+    calls = on(client, call_each(getattr(client.wait, how)))
+    await asyncio.sleep(1)
+    await pool.stop(worker)
+    await calls
+    assert stored() == rows
+    assert not worker.views
+
+
+async def run_alone(world, code, program):
+    """Awaits `program(app, worker, node)` in a simulated process."""
+    app, worker, ended = gossip.App("test"), SimpleNamespace(), asyncio.Event()
+    declare(app, worker, code)
+
+    async def main(name):
+        async with gossip.Node(name, store=URL, drain_timeout=1) as node:
+            await program(app, worker, node)
+        ended.set()
+
+    worker.host = world.start(main, "web")
+    await ended.wait()
+
+
+@pytest.mark.parametrize("how", ["at_owner", "at_all"])
+@gossip.sim.test(seeds=1)
+async def test_a_new_run_takes_the_dict_from_cancelled_calls(world, how):
+    async def program(app, worker, node):
+        async with app.run(node):
+            await count(worker, KEYS)
+            calls = asyncio.create_task(call_each(getattr(worker.wait, how)))
+            await asyncio.sleep(1)
+        assert len(worker.views) == len(KEYS)
+        async with app.run(node):
+            await asyncio.sleep(70)  # until all entries have been compared with their rows
+            assert sorted(worker.views.items()) == stored() == each_is(1, KEYS)
+        await calls
+
+    await run_alone(world, returns_late, program)
+
+
+@pytest.mark.parametrize("late", ["call", "task"])
+@gossip.sim.test(seeds=1)
+async def test_code_that_ends_after_a_failed_write_removes_no_entry_of_a_new_run(world, late):
+    async def program(app, worker, node):
+        async def follow(page):
+            with suppress(asyncio.CancelledError):  # by the drain
+                await forever()
+            await cleans_up_slowly(worker.views, page)
+
+        if late == "task":
+            app.task(keys=worker.views, cancel_again=False)(follow)
+        async with app.run(node):
+            await count(worker, KEYS)
+            if late == "call":
+                worker.calls = asyncio.create_task(call_each(worker.wait.at_owner))
+            await asyncio.sleep(1)
+            world.block_store(worker.host, rejects=True)
+            await call_each(worker.count.at_owner)
+            world.heal()
+        async with app.run(node):
+            await asyncio.sleep(70)
+            assert sorted(worker.views.items()) == stored() == each_is(1, KEYS)
+
+    await run_alone(world, cleans_up_slowly, program)

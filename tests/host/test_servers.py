@@ -147,3 +147,28 @@ def test_a_worker_of_uvicorn_knows_that_gunicorn_reloads(tmp_path):
     with gunicorn(tmp_path, "--worker-class", "uvicorn.workers.UvicornWorker") as server:
         server.send_signal(signal.SIGHUP)
         assert next(line for line in server.stdout if "drain" in line) == "drain True\n"
+
+
+@pytest.mark.parametrize(
+    ("workers", "limit", "is_replaced"),
+    [
+        (2, 0, True),
+        pytest.param(1, 0, False, marks=pytest.mark.slow),
+        pytest.param(2, 9, False, marks=pytest.mark.slow),
+    ],
+    ids=["recycled", "no master", "terminated"],
+)
+def test_a_worker_of_uvicorn_knows_whether_it_is_recycled(tmp_path, workers, limit, is_replaced):
+    need("uvicorn")
+    (tmp_path / "recorded.py").write_text(PROGRAM)
+    with running(
+        *(sys.executable, "-m", "uvicorn", "recorded:app", f"--app-dir={tmp_path}", "--port=0"),
+        *("--lifespan=off", "--ws=none", f"--workers={workers}", f"--limit-max-requests={limit}"),
+        start_new_session=True,
+    ) as server:
+        assert server.stdout.readline() == "registered\n"
+        if limit:
+            server.terminate()
+        line = next(line for line in server.stdout if "drain" in line)
+        os.killpg(server.pid, signal.SIGKILL)
+    assert line == f"drain {is_replaced}\n"

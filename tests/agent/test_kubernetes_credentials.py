@@ -4,7 +4,7 @@ import asyncio
 import datetime
 import json
 import ssl
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from contextlib import asynccontextmanager
 
 import httpx2
@@ -185,3 +185,20 @@ def test_a_kubeconfig_that_cannot_be_used_is_named_but_not_quoted(tmp_path):
     file.write_text("clusters: []")
     with pytest.raises(CredentialsError, match="'contexts' is missing"):
         check(file)
+
+
+def test_the_digest_of_a_ca_is_the_same_in_a_file_and_in_a_kubeconfig(tmp_path):
+    def digest(field, value):
+        config = {
+            "current-context": "c",
+            "contexts": [{"name": "c", "context": {"cluster": "c"}}],
+            "clusters": [{"name": "c", "cluster": {"server": "https://127.0.0.1", field: value}}],
+        }
+        (tmp_path / "config").write_text(json.dumps(config))
+        return credentials.ca_digest(tmp_path / "config")
+
+    own, other = (issue("ca", is_ca=True)[2].encode() for _ in range(2))
+    (tmp_path / "ca.pem").write_bytes(own)
+    from_file = digest("certificate-authority", "ca.pem")
+    assert digest("certificate-authority-data", b64encode(own.strip()).decode()) == from_file
+    assert digest("certificate-authority-data", b64encode(other).decode()) != from_file

@@ -27,7 +27,9 @@ async def test_the_readiness_probe_needs_no_token_and_waits_for_the_pool(tmp_pat
             address = context.servers["http"].address
             assert (await ask(address, "/ready")).status == 200
             assert (await ask(address, "catalog/nodes")).status == (403 if has_token else 200)
-            context.ready = lambda: False
+            context.must_stop_rollout = lambda: True
+            assert (await ask(address, "/ready")).status == 503
+            context.must_stop_rollout = context.ready = lambda: False
             assert (await ask(address, "/ready")).status == 503
 
 

@@ -526,3 +526,33 @@ def test_serf_s_options_work(
     warnings = capsys.readouterr().err
     assert "--discover does nothing here: give seeds with --join" in warnings
     assert "--syslog does nothing here" in warnings
+
+
+@pytest.mark.parametrize(
+    ("option", "variable", "is_encrypted"),
+    [
+        *((f"--plaintext={no}", "", True) for no in ("off", "No", "n", "false", "0", "", " ")),
+        *(("--json", no, True) for no in ("false", "OFF", "no", "0")),
+        *((f"--plaintext{yes}", "false", False) for yes in ("", "=yes", "=enabled")),
+        ("--json", "true", False),
+    ],
+)
+def test_only_a_yes_to_plaintext_drops_the_key_of_a_file(
+    monkeypatch, tmp_path, option, variable, is_encrypted
+):
+    (file := tmp_path / "a.json").write_text('{"encrypt": "AAECAwQFBgcICQoLDA0ODw=="}')
+    monkeypatch.setenv("GOSSIP_PLAINTEXT", variable)
+    config = parsed(monkeypatch, option, f"--config-file={file}").node_config()
+    assert (config.key is not None, config.plaintext) == (is_encrypted, not is_encrypted)
+
+
+@pytest.mark.parametrize("flag", ["--coalesce", "-disable-compression"])
+@pytest.mark.parametrize(
+    ("word", "is_on", "warns"),
+    [("off", False, False), ("ON", True, False), ("3s", True, True), ("", True, True)],
+)
+def test_an_unknown_word_turns_a_flag_on_with_a_warning(
+    monkeypatch, capsys, flag, word, is_on, warns
+):
+    assert bool(parsed(monkeypatch, f"{flag}={word}").values) == is_on
+    assert ("counts as true" in capsys.readouterr().err) == warns

@@ -135,3 +135,35 @@ def test_it_says_which_role_in_a_raft_group_the_files_give(validate, given, role
 
 def test_it_names_no_role_for_files_that_give_none(validate):
     assert "the agent is" not in validate({"service": {"name": "web", "port": 80}})[1]
+
+
+SERVICE_AT = 'service {{\nname = "{}"\naddress = {}\n}}\n'.format
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "said", "value"),
+    [
+        ("a.hcl", SERVICE_AT("a", '"x"') + SERVICE_AT("b", "10.0.0.7"), "7: address: ", "0.0.7"),
+        ("a.hcl", 'service {\nname = "a"\ntags = ["${v}", v1.2]\n}', "3: tags: ", "v1.2"),
+        ("a.json", '{"server": "flase"}', "1: server is neither", "flase"),
+        ("a.toml", '[tags]\nrole = "web"\nencrypt = "s3cret"', "3: encrypt is below", "s3cret"),
+        ("a.toml", 'log_level = "info"\n[ tags ]\nlog_level = "loud"', "3: log_level is", "loud"),
+    ],
+)
+def test_a_likely_mistake_gets_a_warning_without_its_value(validate, name, text, said, value):
+    code, output = validate(text, name)
+    assert f"{name}, line {said}" in output
+    assert (code, value in output, NO_FAULT in output) == (0, False, False)
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("a.hcl", 'service {\nname = "a"\naddress = null\ntags = [prod, "${ zone }", "${a+1}"]\n}'),
+        ("a.json", '{"server": " True", "log_json": 0, "tags": {"raft": "[tags]"}}'),
+        ("a.toml", '[tags]\ndatacenter = "eu"\nhttp = "8080"\ntransport = "grpc"'),
+        ("a.toml", '# instead of [tags]\ntags = { raft = "yes" }'),
+    ],
+)
+def test_a_value_that_only_resembles_a_mistake_gets_no_warning(validate, name, text):
+    assert NO_FAULT in validate(text, name)[1]

@@ -3,16 +3,13 @@
 import json
 import logging
 import subprocess
-from contextlib import asynccontextmanager
-from types import SimpleNamespace
+from functools import partial
 
 import pytest
 
-from gossip.agent.component import Context
-from gossip.agent.components.catalog import CatalogComponent
-from gossip.agent.config.merge_sources import load_settings
 from gossip.catalog import PID, TTL, Health
-from tests.support.catalog_nodes import no_room, node
+from tests.agent.catalog_agent import catalog_agent, statuses
+from tests.support.catalog_nodes import no_room
 
 pytestmark = pytest.mark.sockets(runs=1)
 
@@ -23,30 +20,7 @@ MAINTENANCE = "_service_maintenance:web"
 
 @pytest.fixture
 def agent(tmp_path):
-    """Runs the catalog of an agent whose file defines these services."""
-
-    def settings(services):
-        (file := tmp_path / "web.json").write_text(json.dumps({"services": services}))
-        return load_settings({"data_dir": str(tmp_path)}, [str(file)], environment={})
-
-    @asynccontextmanager
-    async def run(*services):
-        async def reload(*services):
-            context.definitions = settings(services).definitions
-            await component.apply()
-
-        async with node("a") as own:
-            given = settings(services)
-            context = Context(own, config=given.agent, definitions=given.definitions)
-            component = CatalogComponent(context)
-            async with component.running():
-                yield SimpleNamespace(catalog=context.catalog, reload=reload)
-
-    return run
-
-
-def statuses(agent):
-    return {id: check.status for id, check in agent.catalog.own_checks.items()}
+    return partial(catalog_agent, tmp_path)
 
 
 async def test_they_outlast_restarts_and_changes_of_the_file_until_they_are_removed(agent):

@@ -5,7 +5,10 @@ from __future__ import annotations
 import asyncio
 import errno
 import logging
+import os
 import socket
+import subprocess
+import sys
 
 import pytest
 import uvloop
@@ -150,3 +153,35 @@ def test_background_work_that_fails_is_an_error_in_the_log(tmp_path, monkeypatch
     asyncio.run(main())
     errors = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
     assert errors == ["a: a task of the group failed: EngineResponseError('ask again later')"]
+
+
+BLOCKING_GROUP = """
+import asyncio, os, sys, uvloop
+import gossip.blocking
+from gossip.consensus import blocking, engine_process
+
+engine_process.find = lambda: f"{sys.argv[1]}/engine"
+engine_process.EXIT_TIMEOUT = 20  # for a busy machine
+if "uvloop" in sys.argv and sys.version_info < (3, 14):
+    asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())
+with gossip.blocking.Node("a", bind="127.0.0.1:0") as node:
+    with blocking.Group(node, directory=sys.argv[1]) as group:
+        reading, writing = os.pipe()
+        if "fork" in sys.argv and not os.fork():
+            os.close(writing)
+            os.read(reading, 1)  # until the parent exits
+            os._exit(0)
+    print(group._adapter.wait(None, group._async._engine._exit_reason))
+"""
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("form", ["fork", "uvloop"])
+def test_an_engine_exits_by_itself_beside_a_forked_child_and_under_uvloops_policy(
+    tmp_path, monkeypatch, form
+):
+    program(tmp_path, monkeypatch)
+    command = [sys.executable, "-P", "-c", BLOCKING_GROUP, tmp_path, form]
+    environment = os.environ | {"PYTHONPATH": os.path.dirname(gossip.__path__[0])}
+    output = subprocess.check_output(command, env=environment, text=True, timeout=PATIENCE)
+    assert output == "it ended with status 0\n"

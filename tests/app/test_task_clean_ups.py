@@ -9,8 +9,8 @@ import pytest
 
 import gossip.sim
 from gossip._app.execution.wrappers import in_own_context
-from gossip._app.tasks.clean_up import Cancellations, _Cancellation
 from gossip._app.tasks.keys import Keys
+from gossip._io.clean_up import Cancellations, _Cancellation
 from tests.app.fleet import DEVICES, forever, pool_with, problems, stats
 from tests.app.pool import Pool, on
 

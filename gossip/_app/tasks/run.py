@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from gossip._app import limits
-from gossip._app.tasks.clean_up import Cancellations
+from gossip._io.clean_up import Cancellations
 from gossip._io.randomness import rng
 
 

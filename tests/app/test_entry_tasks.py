@@ -250,3 +250,78 @@ def test_the_dict_of_a_function_with_failover_is_refused(task_first):
     first(code)
     with pytest.raises(gossip.ArgumentError, match="failover=True"):
         second(code)
+
+
+def feeds(app, worker, *, period):
+    """The task of a feed assigns its entry, and does not change it in place."""
+    worker.settings = {"store": URL}
+    worker.cursors = cursors = {}
+    worker.starts = 0
+
+    @app.task(keys=cursors)
+    async def follow(feed):
+        worker.starts += 1
+        while True:
+            cursors[feed] = await asyncio.sleep(period, cursors[feed] + 1)
+
+    @app.function(handover=cursors)
+    async def count(feed: str, keep: bool = True) -> None:
+        cursor = cursors.pop(feed, 0)
+        if keep:
+            cursors[feed] = cursor
+
+    worker.count = count
+
+
+@pytest.mark.parametrize("how", ["at_owner", "at_all"])
+@story
+async def test_a_task_cannot_assign_its_entry_while_the_deletion_is_saved(world, how):
+    [worker] = await Pool(world, partial(feeds, period=0.02)).add()
+    model_at(URL).latency = 0.1
+    for keep in True, True, False:
+        await on(worker, getattr(worker.count, how)("news", keep))
+        await asyncio.sleep(1)
+    assert (worker.cursors, stored(), worker.starts, stats(worker, "follow")["running"]) == (
+        {},
+        [],
+        1,
+        0,
+    )
+
+
+@story
+async def test_an_entry_and_its_task_return_if_the_store_refuses_the_deletion(world):
+    [worker] = await Pool(world, partial(feeds, period=1)).add()
+    await on(worker, worker.count.at_owner("news"))
+    await asyncio.sleep(0.1)
+    model_at(URL).fail("down")
+    with pytest.raises(gossip.RequestError, match="could not confirm"):
+        await on(worker, worker.count.at_owner("news", False))
+    model_at(URL).heal()
+    await world.until(lambda: worker.starts == 2 and worker.cursors)
+
+
+@story
+async def test_a_worker_that_waits_for_keys_saves_only_the_entries_of_its_tasks(world):
+    def declare(app, worker):
+        feeds(app, worker, period=10)
+        worker.results = results = {}
+
+        @app.function(handover=results, timeout=100)
+        async def render(key: str) -> None:
+            results[key] = await asyncio.sleep(70, 1)
+
+        worker.render = render
+
+    pool, keys = Pool(world, declare), "abcdefgh"
+    [old] = await pool.add()
+    for key in keys:
+        await on(old, old.count.at_owner(key))
+    renders = [on(old, old.render.at_owner(key)) for key in keys]
+    await asyncio.sleep(1)
+    [new] = await pool.add()
+    await asyncio.sleep(5)
+    new.results |= dict.fromkeys(keys, 0)  # as reads of a defaultdict do
+    await asyncio.sleep(60)
+    assert min(dict(stored())[key] for key in new.cursors) >= 5
+    await asyncio.gather(*renders)

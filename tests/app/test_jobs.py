@@ -44,13 +44,18 @@ async def start(world, code, when, **options):
         ("30 2 * * *", "Europe/Paris", "2026-03-28T12:00Z", ["03-29T03:00", "03-30T02:30"]),
         ("30 2 * * *", "Europe/Paris", "2026-10-24T12:00Z", ["10-25T02:30", "10-26T02:30"]),
         ("30 2 * * *", "Europe/Paris", "2026-10-25T01:10Z", ["10-26T02:30", "10-27T02:30"]),
+        ("0 30 2 * * *", "Europe/Paris", "2026-03-28T12:00Z", ["03-29T03:00", "03-30T02:30"]),
+        ("0 30 2 * * *", "Europe/Paris", "2026-10-24T12:00Z", ["10-25T02:30", "10-26T02:30"]),
+        ("9 30 2 * * *", "Europe/Paris", "2026-03-29T01:00Z", ["03-29T03:00:09", "03-30T02:30:09"]),
+        ("9 30 2 * * *", "Europe/Paris", "2026-10-25T00:30Z", ["10-25T02:30:09", "10-26T02:30:09"]),
+        ("0 30 0/1 * * *", "Europe/Paris", "2026-10-25T00:00Z", ["10-25T02:30", "10-25T02:30"]),
     ],
 )
 def test_the_slots_follow_the_schedule(when, zone, after, slots):
     schedule, slot = Schedule(when, zone), int(datetime.fromisoformat(after).timestamp() * 1000)
     for expected in slots:
         slot = schedule.after(slot)
-        assert f"{schedule.as_datetime(slot):%m-%dT%H:%M}" == expected
+        assert f"{schedule.as_datetime(slot):%m-%dT%H:%M:%S}".removesuffix(":00") == expected
 
 
 @pytest.mark.parametrize("kind", [gossip.App, gossip.blocking.App])

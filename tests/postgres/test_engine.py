@@ -7,7 +7,7 @@ import pytest
 
 from gossip._store import limits
 from gossip._store.postgres import PostgreSQL
-from tests.support.store_suite import CHECKS, run_check
+from tests.support.store_suite import CHECKS, check_delete_all_beside_writes, run_check
 
 
 @pytest.mark.parametrize("check", CHECKS)
@@ -41,3 +41,12 @@ def test_a_page_reads_only_its_rows_in_a_table_without_statistics(
                 engine.scan(space, b"8", values)
     counts = re.findall(r"(?:actual \S+ rows=|Removed by [\w ]+: )(\d+)", str(plans))
     assert max(map(int, counts)) == limits.SCAN_KEYS
+
+
+@pytest.mark.parametrize("is_pooled", [False, True])
+def test_deleting_a_space_also_deletes_the_rows_that_change_meanwhile(
+    postgres, pooler, database, is_pooled
+):
+    with closing(PostgreSQL((pooler if is_pooled else postgres).url_of(database), True)) as engine:
+        engine.prepare()
+        check_delete_all_beside_writes(engine)

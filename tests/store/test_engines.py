@@ -1,9 +1,12 @@
 """SQLite and the model pass the suite that PostgreSQL passes."""
 
+from contextlib import closing
+
 import pytest
 
 import gossip.sim
-from tests.support.store_suite import CHECKS, run_check
+from gossip._store.sqlite import SQLite
+from tests.support.store_suite import CHECKS, check_delete_all_beside_writes, run_check
 
 
 @pytest.mark.parametrize("check", CHECKS)
@@ -14,3 +17,8 @@ async def test_sqlite(check, tmp_path):
 @pytest.mark.parametrize("check", CHECKS)
 def test_the_model(check):
     gossip.sim.World(1).play(lambda _: run_check(check, "/var/lib/site"))
+
+
+def test_deleting_a_space_also_deletes_the_rows_that_change_meanwhile(tmp_path):
+    with closing(SQLite(str(tmp_path), True)) as engine:
+        check_delete_all_beside_writes(engine)

@@ -8,7 +8,8 @@ import pytest
 
 from gossip._runtime.diagnostics.problems import Problems
 from gossip._store import limits
-from gossip._store.rows import Conflict, Row, StoreError
+from gossip._store.copy import delete_all
+from gossip._store.rows import Conflict, Row, StoreError, Swap
 from gossip._store.store import Store
 from tests.support.coroutines import SECONDS_MAX
 
@@ -191,3 +192,19 @@ CHECKS = [
     a_token_shows_whether_rows_are_shared_and_leaves_no_row,
     closing_waits_for_queued_writes_and_refuses_later_ones,
 ]
+
+
+def check_delete_all_beside_writes(engine):
+    """Each row changes between the scan that finds it and its deletion."""
+    keys, scan = [b"%d" % number for number in range(limits.COMMIT_ROWS + 1)], engine.scan
+    for key in keys:
+        engine.swap([Swap(space, key, 0, 1, b"") for space in ("/s", "/t")])
+
+    def scan_and_write(space, start, values):
+        for row in (page := scan(space, start, values)):
+            assert engine.swap([Swap(space, row.key, row.version, row.version + 1, b"")]) == [True]
+        return page
+
+    engine.scan = scan_and_write
+    assert delete_all(engine, "/s") == len(keys)
+    assert (engine.count("/s"), engine.count("/t")) == (0, len(keys))

@@ -9,7 +9,7 @@ import threading
 from collections import Counter, defaultdict, deque
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
-from datetime import date, datetime
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, NotRequired, TypedDict, TypeVar
 from zoneinfo import ZoneInfo
@@ -576,3 +576,75 @@ def test_the_descriptions_of_arms_are_those_that_other_releases_send():
     assert str(Arms(arms)) == (
         "list[Charge] | tuple[Charge_2] | int|str | dict[str,Any|NoneType] | date"
     )
+
+
+class Labelled(enum.Enum):
+    PAID = "paid", "Paid in full"
+    NO_ITEM = 404, "No such item"
+    NO_USER = 404, "No such user"
+
+    def __init__(self, value, label):
+        self._value_ = value
+        self.label = label
+
+
+class Coded(enum.Enum):
+    PAID = "paid", 1
+    NO_ITEM = "gone", 2
+    NO_USER = "gone", 3
+
+    @property
+    def value(self):
+        return self._value_[0]
+
+
+@pytest.mark.parametrize("kind", [Labelled, Coded])
+def test_a_member_arrives_although_its_enum_cannot_look_up_its_value(kind):
+    assert copy_of(kind, kind.PAID) is kind.PAID
+
+
+@pytest.mark.parametrize("value", ["unknown", "gone"])
+def test_an_enum_refuses_the_value_of_no_member_or_of_several(value):
+    with pytest.raises(gossip.ArgumentError, match="not a valid"):
+        copy_of(str, value, Coded)
+
+
+@pytest.mark.parametrize(
+    ("kind", "time"),
+    [
+        (pydantic.FutureDatetime, datetime.fromisoformat("2001-02-03T04:05:06Z")),
+        (pydantic.FutureDate, date(2001, 2, 3)),
+        (pydantic.PastDatetime, datetime.fromisoformat("2999-02-03T04:05:06")),
+        (pydantic.PastDate, date(2999, 2, 3)),
+    ],
+)
+def test_a_time_is_compared_with_the_clock_only_outside_models_and_entries(kind, time):
+    model = pydantic.create_model("Visit", at=(kind, ...))
+    visit = model.model_construct(at=time)
+    assert copy_of(model, visit) == visit
+    assert copy_of(list[kind], [time], private=True) == [time]
+    with pytest.raises(gossip.ArgumentError, match="should be in the"):
+        copy_of(tuple[model, kind], (visit, time))
+
+
+class SignedSeconds(timedelta):
+    """Like pendulum's Duration."""
+
+    @property
+    def seconds(self):
+        return int(self.total_seconds())
+
+
+class OwnFields(timedelta):
+    """Like a Timedelta of pandas with a unit of seconds, which may not use its base's fields."""
+
+    days = 3
+    __hash__ = None
+
+    def __eq__(self, other):
+        return timedelta(self.days) == other
+
+
+def test_a_subclass_of_timedelta_keeps_its_length():
+    assert copy_of(timedelta, SignedSeconds(hours=-1)) == timedelta(hours=-1)
+    assert copy_of(timedelta, OwnFields()) == timedelta(days=3)

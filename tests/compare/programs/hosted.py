@@ -33,7 +33,13 @@ def declare(api):
     async def work(seconds: float) -> None:
         await fault_lasts(seconds)
 
-    return SimpleNamespace(app=app, views=views, count=count, work=work)
+    @app.function()
+    def work_in_thread(key: int, seconds: float) -> None:
+        stall(seconds)
+
+    return SimpleNamespace(
+        app=app, views=views, count=count, work=work, work_in_thread=work_in_thread
+    )
 
 
 def flask_site():

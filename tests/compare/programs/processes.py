@@ -5,6 +5,7 @@ service, it also gets requests by name. A busy plain program gets calls of its a
 """
 
 import os
+import random
 import signal
 import subprocess
 import sys
@@ -37,7 +38,9 @@ COMMANDS = {
 PLAIN = ("async", "blocking")
 PAGES = [f"page-{number}" for number in range(60)]
 KILL_SECONDS = 10  # as `docker stop`
+GRACEFUL_SECONDS = 30  # as gunicorn and Kubernetes
 SETUP_SECONDS = 120
+STEADY_CALLERS = 90  # below the default concurrency
 
 
 class Run(ExitStack):
@@ -57,7 +60,7 @@ class Run(ExitStack):
         """Starts the program, and gives it entries."""
         label = os.urandom(8).hex()
         node = gossip.blocking.Node("caller", bind="127.0.0.1:0", label=label, state=True)
-        self.threads = self.enter_context(ThreadPoolExecutor(10))
+        self.threads = self.enter_context(ThreadPoolExecutor(10 + STEADY_CALLERS))
         self.node = self.enter_context(node)
         self.services = self.enter_context(Services(node))
         self.site = hosted.declare(gossip.blocking)
@@ -118,6 +121,19 @@ class Run(ExitStack):
             self._repeat(lambda: self.services.pick("web") and self._request(), 0.02)
         stall(0.5)
 
+    def begin_steady_calls(self):
+        """Keeps the workers' threads busy with calls of about 2 s."""
+
+        def call(key):
+            try:
+                self.site.work_in_thread.at_owner(key, random.uniform(1.5, 2.5))
+            except gossip.GossipError:
+                self.failures.append("call")
+
+        for key in range(STEADY_CALLERS):
+            self._repeat(partial(call, key), 0)
+        stall(3)
+
     def losses(self):
         self._is_over.set()
         for caller in self._callers:
@@ -128,11 +144,11 @@ class Run(ExitStack):
             "empty lookups": self.lookups.count(None),
         }
 
-    def stop(self, number):
+    def stop(self, number, kill_seconds=KILL_SECONDS):
         began = time.monotonic()
         self.process.send_signal(number)
         with suppress(subprocess.TimeoutExpired):
-            self.process.wait(KILL_SECONDS)
+            self.process.wait(kill_seconds)
         seconds = time.monotonic() - began
         with suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
@@ -178,6 +194,14 @@ def terminate(run):
     return run.stop(signal.SIGTERM) | run.losses()
 
 
+def terminate_under_steady_calls(run):
+    """The entries are idle, but their worker hands them over only after a wait for its threads."""
+    run.workers = 1  # so that it gets half of the calls
+    run.start("--workers", "1")
+    run.begin_steady_calls()
+    return run.stop(signal.SIGTERM, GRACEFUL_SECONDS) | run.losses()
+
+
 def signal_twice(run):
     """Whoever cuts a stop short accepts losses, so they are not measured."""
     run.start()
@@ -206,7 +230,13 @@ def recycle(run):
     return run.losses()
 
 
-EVENTS = {"SIGTERM": terminate, "two signals": signal_twice, "SIGHUP": reload, "recycling": recycle}
+EVENTS = {
+    "SIGTERM": terminate,
+    "SIGTERM under steady calls": terminate_under_steady_calls,
+    "two signals": signal_twice,
+    "SIGHUP": reload,
+    "recycling": recycle,
+}
 
 
 def play(event, program, is_busy, has_service, _seed):
@@ -219,6 +249,8 @@ def play(event, program, is_busy, has_service, _seed):
 def is_played(event, program, is_busy, has_service):
     if program in PLAIN and has_service:
         return False
+    if event == "SIGTERM under steady calls":
+        return program == "gunicorn sync" and is_busy and not has_service
     if event == "two signals":
         return is_busy
     if event == "recycling":

@@ -23,30 +23,36 @@ def free_ports(count):
 
 
 class ControlPlane:
-    def __init__(self, folder):
+    def __init__(self, folder, prefix=()):
+        """prefix: the words that run a command in another network namespace."""
+        self._prefix = prefix
         self._folder = folder
         self._port, self._etcd_port, self._peer_port = free_ports(3)
-        self._url, self._token = f"https://127.0.0.1:{self._port}", secrets.token_hex()
-        self._ca = folder / "apiserver.crt"
+        self.url, self.token = f"https://127.0.0.1:{self._port}", secrets.token_hex()
+        self.ca = folder / "apiserver.crt"
         self._processes = {}
 
     def _spawn(self, program, **flags):
         arguments = [f"--{name.replace('_', '-')}={value}" for name, value in flags.items()]
         with (self._folder / f"{program}.log").open("ab") as log:
             self._processes[program] = subprocess.Popen(
-                [program, *arguments], stdout=log, stderr=log, cwd=self._folder
+                [*self._prefix, program, *arguments], stdout=log, stderr=log, cwd=self._folder
             )
 
     async def start(self):
+        self.launch()
+        await self._wait_until_ready()
+
+    def launch(self):
         key = ec.generate_private_key(ec.SECP256R1()).private_bytes(
             serialization.Encoding.PEM,
             serialization.PrivateFormat.TraditionalOpenSSL,
             serialization.NoEncryption(),
         )
         (self._folder / "accounts.key").write_bytes(key)
-        (self._folder / "tokens.csv").write_text(f"{self._token},admin,admin,system:masters\n")
+        (self._folder / "tokens.csv").write_text(f"{self.token},admin,admin,system:masters\n")
         self._start_etcd("default.etcd")
-        await self.start_api_server()
+        self._spawn_api_server()
 
     def _start_etcd(self, data):
         clients, peers = (f"http://127.0.0.1:{port}" for port in (self._etcd_port, self._peer_port))
@@ -76,6 +82,10 @@ class ControlPlane:
         await self.start_api_server()
 
     async def start_api_server(self):
+        self._spawn_api_server()
+        await self._wait_until_ready()
+
+    def _spawn_api_server(self):
         self._spawn(
             "kube-apiserver",
             bind_address="127.0.0.1",
@@ -86,11 +96,13 @@ class ControlPlane:
             etcd_servers=f"http://127.0.0.1:{self._etcd_port}",
             authorization_mode="RBAC",
             token_auth_file="tokens.csv",
-            service_account_issuer=self._url,
+            service_account_issuer=self.url,
             service_account_key_file="accounts.key",
             service_account_signing_key_file="accounts.key",
             service_cluster_ip_range="198.18.0.0/16,2001:db8:1::/112",
         )
+
+    async def _wait_until_ready(self):
         await until(self._is_ready, seconds=50, every=0.2)
 
     async def _is_ready(self):
@@ -117,9 +129,9 @@ class ControlPlane:
     async def client(self):
         """An administrator's client."""
         async with httpx.AsyncClient(
-            base_url=self._url,
-            verify=ssl.create_default_context(cafile=self._ca),
-            headers={"Authorization": f"Bearer {self._token}"},
+            base_url=self.url,
+            verify=ssl.create_default_context(cafile=self.ca),
+            headers={"Authorization": f"Bearer {self.token}"},
             event_hooks={"response": [_raise_for_status]},
             timeout=30,
             trust_env=False,
@@ -127,7 +139,7 @@ class ControlPlane:
             yield Api(http)
 
     def kubeconfig(self, token_file):
-        cluster = {"server": self._url, "certificate-authority": str(self._ca)}
+        cluster = {"server": self.url, "certificate-authority": str(self.ca)}
         config = {
             "current-context": "test",
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],

@@ -81,6 +81,8 @@ refused() { ! call; }
 calls_from_pods() {
     start proxy-of-db exec_at machine gossip connect db --local 5432
     kubectl create secret generic gossip-tokens --from-file={http,web,read,api,gateway}.token
+    rule allow
+    sed -i '/GOSSIP_DEFAULT_INTENTION/s/# - /- /' manifests/gossip.yml
     apply_with
     kubectl apply --filename "$examples/calls.yml"
     see "a pod calls the database by mutual TLS" call
@@ -97,6 +99,7 @@ calls_into_pods() {
     kubectl apply --filename "$examples/gateway.yml"
     ready daemonset/gossip-gateway
     ready deployment/api
+    put "connect/intentions/exact?source=billing&destination=api" '{"Action": "allow"}'
     start proxy-of-billing exec_at machine gossip connect billing --upstream api:9000
     see "the machine calls pods through a gateway" api
     see "a call does not wait for the pods' addresses" api --max-time 0.24

@@ -129,11 +129,12 @@ class Machine:
     def _clean(self):
         return "env", "-i", "-C", self.home, *(f"{k}={v}" for k, v in self.environment.items())
 
-    async def boot(self, network):
+    async def boot(self, network, programs=DEBIAN):
+        """programs: a folder whose files are added to /usr."""
         self.home.mkdir()
         self.write("gossip.key", KEY)
         spaces = "--mount", "--uts", "--ipc", "--pid", "--fork", "--mount-proc", "--kill-child"
-        boot = BOOT, "boot", DEBIAN, self.home.name, sys.executable, systemctl.__file__
+        boot = BOOT, "boot", programs, self.home.name, sys.executable, systemctl.__file__
         self._first = await asyncio.create_subprocess_exec(
             *network, *self._clean(), "unshare", *spaces, "bash", "-ec", *boot,
             stdin=PIPE, stdout=PIPE, stderr=STDOUT,

@@ -47,6 +47,7 @@ TESTS = [
     stories("limit_store", 1, "never_admits"),
     stories("store_promises", 2),
     stories("store_scans", 1, "overlapping"),
+    Row("reloads", 1, f"{PYTEST} -n 2 --dist load tests/agent/test_reload_equals_start.py"),
     Row("swarm", 3, "python -P -m gossip.sim swarm --first {first} --seeds {seeds} --jobs 2", 20),
     Row("raft_sim", 6, f"{GO_TEST} -sim.first {{first}} -sim.seeds {{seeds}}", 32),
     Row("raft_random", 6, f"{PYTEST} tests/interop/test_raft_random.py", 1),

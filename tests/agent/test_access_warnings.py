@@ -39,6 +39,7 @@ async def test_a_reload_adds_all_keys_of_an_edited_file_and_removes_none(tmp_pat
         await a.reload()
         assert a.node.keyring.keys == (POOL, NEXT, SERVICE)
         a.node.keyring.remove(SERVICE)
+        await a.reload()
         for keys, warns in ((POOL, NEXT), False), ((POOL,), True):
             secret(tmp_path, "key", *keys)
             await a.reload()

@@ -35,7 +35,8 @@ THREE_ROUNDS = (SERVICE, NEXT), (NEXT, SERVICE), (NEXT,)
 
 
 async def joins(member, key):
-    async with node(f"visitor-{key.hex()[:4]}", key=key, label=member.config.label) as visitor:
+    keys = [key, member.keyring.primary]  # sends with the first, and can read the reply
+    async with node(f"visitor-{key.hex()[:4]}", key=keys, label=member.config.label) as visitor:
         with suppress(gossip.JoinError):
             await visitor.join(str(member.address))
         return len(visitor.alive()) > 1

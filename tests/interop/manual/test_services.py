@@ -146,6 +146,24 @@ async def test_the_workers_of_uvicorn_join_another_machine():
         assert "web-2" in {each["name"] for each in json.loads(said.partition("\n")[2])}
 
 
+@pytest.mark.cell(4, seconds=20)
+async def test_the_variables_for_production_pass_the_check_of_their_page():
+    page = (ROOT / "docs/production.md").read_text()
+    variables = re.findall(r"^\| `(GOSSIP_\w+=\S+)` \|", page, re.M)
+    assert len(variables) == 6
+    # These machines have no PostgreSQL.
+    export = f"export {' '.join(variables)}; unset GOSSIP_STORE\n"
+    async with machines("10.0.0.5", "10.0.0.6", "10.0.0.7") as all_machines:
+        for machine in all_machines:
+            machine.write("service.py", block("docs/web.md", "greet("))
+            await machine.run("cp -p gossip.key /etc/")
+            await machine.start(export + "uvicorn service:app", "Waiting for application")
+        here = all_machines[0]
+        await here.until(export + "gossip app", "(?=.*web-1)(?=.*web-2)(?=.*web-3)")
+        report = await here.run(export + "gossip doctor")
+        assert not re.search("WARN|FAIL", report), report
+
+
 @pytest.mark.cell(3, seconds=15)
 async def test_the_pods_of_the_manifest_keep_their_counts_through_a_rolling_update():
     """Machines stand for the pods, and /etc/hosts for the headless Service."""

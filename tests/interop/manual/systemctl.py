@@ -65,6 +65,10 @@ if __name__ == "__main__":
             start(name)
         case ["stop", name]:
             stop(name)
+        case ["reload", name]:
+            pid = Path("/run/units", name, "pid").read_text()
+            command = Template(settings(name)["ExecReload"]).substitute(MAINPID=pid)
+            subprocess.run(command.split(), check=True)
         case ["restart", name]:
             stop(name, "RestartKillSignal")
             start(name)

@@ -30,6 +30,7 @@ class Member:
         self.node = node
         self.group = group
         self.leading = {}
+        self.watches = []
 
     async def lead(self, name):
         """Leads until it is told to stop, and reports that."""
@@ -41,6 +42,13 @@ class Member:
             write(event="stopped", name=name)
         except gossip.consensus.LeadLost as lost:
             write(event="lost", name=name, why=str(lost), clock=time.monotonic())
+
+    async def watch(self, key):
+        try:
+            async for entry in self.group.map.watch(key):
+                write(event="changed", key=key, value=entry and entry.value.decode())
+        except gossip.GossipError as error:
+            write(event="watch_ended", why=repr(error))
 
     async def load(self, writers, seconds):
         """Returns how many writes a second that many writers achieve."""
@@ -92,6 +100,8 @@ class Member:
                     return await group.once(name, lambda: write(event="ran", name=name))
             case "lead":
                 self.task = asyncio.create_task(self.lead(name))
+            case "watch":
+                self.watches.append(asyncio.create_task(self.watch(key)))
             case "stop":
                 self.leading[name][1].set()
             case "rotate":  # the keys of the whole pool

@@ -38,6 +38,24 @@ async def anyio_timeout():
         await asyncio.Future()
 
 
+class OldAnyioTimeout:
+    """Like a timeout of anyio 4.9, it recognizes its cancellation by the message alone."""
+
+    def __enter__(self):
+        self.timer = asyncio.get_running_loop().call_later(2, asyncio.current_task().cancel, "due")
+
+    def __exit__(self, kind, error, trace):
+        self.timer.cancel()
+        if is_own := error.args == ("due",):
+            asyncio.current_task().uncancel()
+        return is_own
+
+
+async def old_anyio_timeout():
+    with OldAnyioTimeout():
+        await asyncio.Future()
+
+
 async def aiohttp_timeout():
     async def never_answer(reader, writer):
         with suppress(OSError, asyncio.CancelledError):
@@ -96,7 +114,16 @@ def warnings(caplog):
 
 @pytest.mark.parametrize("loop", [repeat, repeat_in_task_group])
 @pytest.mark.parametrize(
-    "step", [sleep, wait_for_task, wait_for_future, asyncio_timeout, anyio_timeout, aiohttp_timeout]
+    "step",
+    [
+        sleep,
+        wait_for_task,
+        wait_for_future,
+        asyncio_timeout,
+        anyio_timeout,
+        old_anyio_timeout,
+        aiohttp_timeout,
+    ],
 )
 @gossip.sim.test(seeds=1)
 async def test_a_block_ends_although_its_timers_fire_with_the_loss(world, caplog, loop, step):
@@ -107,7 +134,7 @@ async def test_a_block_ends_although_its_timers_fire_with_the_loss(world, caplog
     assert not warnings(caplog)
 
 
-@pytest.mark.parametrize("step", [sleep, wait_for_task, anyio_timeout])
+@pytest.mark.parametrize("step", [sleep, wait_for_task, old_anyio_timeout])
 @gossip.sim.test(seeds=1)
 async def test_nested_leads_end_with_lead_lost(world, step):
     ended = await pause_leaders(world, lambda: repeat(step), ["outer", "inner"])
@@ -117,7 +144,7 @@ async def test_nested_leads_end_with_lead_lost(world, step):
 
 async def in_finally(save):
     try:
-        await repeat(anyio_timeout)
+        await repeat(old_anyio_timeout)
     finally:
         await save()
 

@@ -98,6 +98,41 @@ async def test_a_cancelled_call_saves_only_what_it_has_changed(world, how, code,
     assert not worker.views
 
 
+@pytest.mark.parametrize("is_killed", [False, True])
+@gossip.sim.test(seeds=1)
+async def test_the_next_owner_loads_the_entries_that_were_in_use_until_the_end(world, is_killed):
+    pool = Pool(world, partial(declare, code=returns))
+    old, new = await pool.add(2)
+    await count(new, ALL_KEYS)
+    calls = [on(new, new.wait.at_owner(key)) for key in old.views]
+    await asyncio.sleep(1)
+    stop = asyncio.ensure_future(pool.stop(old))
+    await asyncio.sleep(0.5)
+    if is_killed:
+        world.kill(old.host)
+    await asyncio.gather(stop, *calls, return_exceptions=True)
+    await world.until(lambda: sorted(new.views.items()) == each_is(1), within=5)
+
+
+@gossip.sim.test(seeds=1)
+async def test_the_next_owner_notices_what_a_cancelled_call_saves_after_the_stop(world):
+    async def deletes_late(views, page):
+        await returns_late(views, page)
+        del views[page]
+
+    pool = Pool(world, partial(declare, code=deletes_late))
+    [old] = await pool.add()
+    await count(old, KEYS)
+    calls = on(old, call_each(old.wait.at_owner))
+    [new] = await pool.add()
+    run = old.app._features._run  # only the app stops, so the store stays open
+    await on(old, run.drain())
+    old.host.process.context.run(run.close)
+    await world.until(lambda: len(new.views) == len(KEYS), within=3)
+    await world.until(lambda: not new.views, within=12)
+    await calls
+
+
 async def run_alone(world, code, program):
     """Awaits `program(app, worker, node)` in a simulated process."""
     app, worker, ended = gossip.App("test"), SimpleNamespace(), asyncio.Event()
@@ -127,6 +162,23 @@ async def test_a_new_run_takes_the_dict_from_cancelled_calls(world, how):
         await calls
 
     await run_alone(world, returns_late, program)
+
+
+@pytest.mark.parametrize("pause", [0, 10])
+@gossip.sim.test(seeds=1)
+async def test_a_late_call_removes_no_initial_entry_of_the_next_run(world, pause):
+    async def program(app, worker, node):
+        async with app.run(node):
+            await count(worker, KEYS)
+            calls = asyncio.create_task(call_each(worker.wait.at_owner))
+            await asyncio.sleep(1)
+        worker.views["lobby"] = 7
+        await asyncio.sleep(pause)
+        async with app.run(node):
+            assert await count(worker, ["lobby"]) == [8]
+        await calls
+
+    await run_alone(world, cleans_up_slowly, program)
 
 
 @pytest.mark.parametrize("late", ["call", "task"])

@@ -1,0 +1,29 @@
+"""User events while joins run long, because a seed is dead or slow."""
+
+import asyncio
+
+import pytest
+
+import gossip.sim
+
+from .random_deploys import Deploy, play
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_seed_beside_a_dead_one_gets_the_events_of_short_commands(world):
+    deploy = Deploy(world, 1)
+    deploy.seeds = ["n0", "off"]
+    deploy.greets = False
+    world.crash(await world.run(deploy.worker, "off", ["off"]))
+    await world.run(deploy.worker, "n0", deploy.seeds)
+    for number in range(10):
+        world.start(deploy.command, f"command-{number}")
+        await asyncio.sleep(3)
+    assert deploy.latest["n0"].events == [b"%d" % number for number in range(10)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kept", [50, 149])
+def test_a_worker_that_meets_two_separate_pools_gets_no_old_events(kept):
+    counts = play(kept)
+    assert (counts["old"], counts["twice"]) == (0, 0)

@@ -11,14 +11,14 @@ GRACE = 0.5
 
 
 @asynccontextmanager
-async def stall_tolerant_timeout(seconds: float | None) -> AsyncIterator[None]:
+async def stall_tolerant_timeout(seconds: float | None) -> AsyncIterator[asyncio.Timeout | None]:
     """Like `asyncio.timeout`, but tolerates a stalled event loop.
 
     Responses that arrived during a stall are still unread when the loop resumes. So if the deadline
     passed more than `LATE` seconds ago, it is extended by `GRACE` seconds to read them.
     """
     if seconds is None:
-        yield
+        yield None
         return
     loop = asyncio.get_running_loop()
     deadline = loop.time() + max(seconds, 0.0)
@@ -31,7 +31,7 @@ async def stall_tolerant_timeout(seconds: float | None) -> AsyncIterator[None]:
     async with asyncio.timeout(None) as limit:
         timer = loop.call_at(deadline, expire)
         try:
-            yield
+            yield limit
         finally:
             timer.cancel()
 

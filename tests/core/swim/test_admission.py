@@ -206,6 +206,19 @@ def test_a_refused_name_stays_out_and_is_not_asked_about_again() -> None:
     assert solo.dropped("not_accepted") == 3
 
 
+def test_a_forgotten_refusal_is_asked_about_again_and_frees_its_slot() -> None:
+    solo = Solo.start(ask_accept_member=1)
+    for allowed in False, True:
+        solo.hear(stranger(b"peer").alive())
+        solo.swim.admit(b"peer", allowed, solo.now)
+        solo.swim.forget_refused(b"peer")
+    solo.swim.forget_refused(b"nobody")
+    for number in range(1030):  # reuses all slots of refused names
+        solo.hear(stranger(b"bogus-%d" % number).alive())
+        solo.swim.admit(b"bogus-%d" % number, False, solo.now)
+    assert solo.state(b"peer") == "alive"
+
+
 def test_accusations_of_a_pending_name_are_ignored() -> None:
     solo = Solo.start(ask_accept_member=1)
     solo.hear(stranger(b"peer").alive())

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from gossip._io import gevent_compat, limits
-from gossip._io.files import write_all
+from gossip._io.files import absolute_path, write_all
 from gossip._runtime.diagnostics.packet_decoder import decode_to_dict
 from gossip.config import Config
 from gossip.errors import ConfigError
@@ -116,8 +116,8 @@ class TraceFile:
     def __init__(self, path: Path) -> None:
         """Raises OSError, and ValueError for an existing file that is not a trace, which stays as
         it is."""
-        self.path = path
-        self._older = path.with_name(path.name + ".1")
+        self.path = absolute_path(path)
+        self._older = self.path.with_name(path.name + ".1")
         if self._older.exists():
             os.close(_open(self._older))
         self._descriptor = _open(path)

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from gossip._io import clock, limits
-from gossip._io.files import SnapshotFile, is_empty, on_disk
+from gossip._io.files import SnapshotFile, absolute_path, is_empty, on_disk
 from gossip._runtime.diagnostics.event_log import EventLog
 from gossip._serf.limits import SNAPSHOT_BYTES
 from gossip._serf.snapshot import FLUSH_SECONDS, Snapshot, SnapshotContents, Write, replay
@@ -36,7 +36,8 @@ class SnapshotWriter:
     def __init__(
         self, path: Path, *, rejoin_after_leave: bool, clocks: Callable[[], None], node: str
     ) -> None:
-        self._file = SnapshotFile(path)
+        self._given_path = path
+        self._file = SnapshotFile(absolute_path(path))
         self._rejoin_after_leave = rejoin_after_leave
         self._node = node
         self.failures = 0
@@ -56,8 +57,8 @@ class SnapshotWriter:
         return before
 
     def _read(self) -> tuple[SnapshotContents, Snapshot]:
-        path, rejoin = self._file.path, self._rejoin_after_leave
-        if is_empty(path):
+        path, rejoin = self._given_path, self._rejoin_after_leave
+        if is_empty(self._file.path):
             _log.warning(
                 "%s: the snapshot %s is empty: the node knows only its seeds", self._node, path
             )
@@ -73,7 +74,7 @@ class SnapshotWriter:
         before = replay(data, rejoin_after_leave=rejoin)
         if before.foreign and data.startswith(b"\0"):  # a crash can leave zeros
             with suppress(OSError):
-                path.replace(f"{path}.damaged")
+                self._file.path.replace(f"{self._file.path}.damaged")
             text = (
                 "%s: the snapshot %s was damaged: renamed it to %s.damaged, and started a new one"
             )

@@ -453,6 +453,30 @@ def test_accept_member_may_block_and_call_the_node() -> None:
     assert found == {("stranger", True), ("welcome", True)}
 
 
+def test_a_coroutine_that_a_plain_accept_member_returns_is_awaited() -> None:
+    async def is_listed(name: str) -> bool:
+        return name == "welcome"
+
+    with node("a", accept_member=lambda member: is_listed(member.name)) as a:
+        events = a.events(gossip.MemberJoined)
+        with node("stranger", a), node("welcome", a):
+            assert next_of(events, gossip.MemberJoined).member.name == "welcome"
+            assert a.member("stranger") is None
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
+def test_a_node_closes_if_a_callback_ends_its_loop(caplog: pytest.LogCaptureFixture) -> None:
+    def give_up() -> None:
+        raise SystemExit
+
+    with node("a") as a:
+        address = str(a.address)
+        a._portal._loop.call_soon_threadsafe(give_up)
+        a._portal._thread.join(SECONDS_MAX)
+        with node("successor", bind=address):  # the port is free
+            assert "a callback has ended its thread" in caplog.text
+
+
 def test_an_accept_member_that_hangs_refuses_one_and_is_asked_about_the_next(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

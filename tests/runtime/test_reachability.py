@@ -30,16 +30,17 @@ async def test_a_closed_port_is_reported_unless_its_worker_may_have_ended(is_sus
 
 
 @pytest.mark.parametrize(("has_restarted", "codes"), [(False, ["ports"]), (True, [])])
-async def test_the_check_outlasts_a_short_suspicion_of_the_worker(has_restarted, codes):
+@pytest.mark.parametrize("back_at", [3, 4])
+async def test_the_check_outlasts_a_short_suspicion_of_the_worker(has_restarted, codes, back_at):
     class BrieflySuspect(Reachability):
         tries = 0
 
         async def _has_only(self, first, members):
             self.tries += 1
-            return not (has_restarted and self.tries > 4)
+            return not (has_restarted and self.tries > back_at)
 
         def _still_runs(self, member):
-            return self.tries >= 4
+            return self.tries >= back_at
 
     async with node("here") as here:
         config = gossip.Config(probe_interval=0.02, probe_timeout=0.01)

@@ -69,3 +69,16 @@ async def test_a_slow_reader_that_publishes_keeps_its_connection_and_its_message
     connection.resume_reading()
     await asyncio.sleep(3)
     assert (log.heard.count(data), log.gaps) == (200, 0)
+
+
+@pytest.mark.parametrize(("drains", "warnings"), [(False, 1), (True, 0)])
+@gossip.sim.test(seeds=1)
+async def test_a_publisher_logs_only_its_first_drop(world, drains, warnings, monkeypatch, caplog):
+    monkeypatch.setattr(limits, "MEMBER_BYTES", 2 * MIB)
+    await pool(world, "listener")
+    async with gossip.Node("sender", topics=True) as node:
+        for _ in range(100):
+            node.topic("news").publish(bytes(100_000))
+            if drains:
+                await node.topic("news").drain()
+    assert caplog.text.count("the queue for listener is full") == warnings

@@ -45,7 +45,7 @@ def test_generated_secrets_are_hidden():
         "gossip-key-2027-01",
         "/run/secrets/gossip_key",
         "/run/secrets/GOSSIP_KEY",
-        "/Users/Ann/Library/MyShop/key",
+        "/Library/Preferences/MyShop/key",
         "${CREDENTIALS_DIRECTORY}/rpc.key",
         "/var/lib/pods/0b7e1c52-9a3f-4d68-b1e0-5c2f7a9d4e13/token",
     ],

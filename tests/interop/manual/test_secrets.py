@@ -10,14 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from tests.interop.manual import secret_clients
 from tests.interop.manual.machine import ROOT, lines_of, machines, without_pip
 from tests.interop.manual.operations import INSTALL, copy_key
 from tests.support.manual import block
 
 START, EXPORT, *_ = lines_of(block("docs/operations.md", "enable --now"))
-CLIENT = f"PYTHONPATH=$PYTHONPATH:{ROOT} exec python -m tests.interop.manual.secret_clients"
+CLIENT = f"PYTHONPATH=$PYTHONPATH:{ROOT} exec python -m {secret_clients.__name__}"
 API = 'curl -H "X-Consul-Token: $(cat /etc/gossip/http.token)" http://127.0.0.1:8500/v1'
-TOKENS = ["http.token", "read.token", "web.token"]
+TOKENS = secret_clients.TOKENS
 SETTINGS = """\
 raft = "/var/lib/gossip/raft"
 raft_port = 8300

@@ -50,7 +50,7 @@ async def worker(place, interrupt, steps):
         if place == "child task":
             child = asyncio.create_task(code())
             with suppress(asyncio.CancelledError):
-                await child
+                await asyncio.wait([child])
             child.result()
         await code()
 
@@ -92,9 +92,11 @@ async def worker(place, interrupt, steps):
 )
 def test_the_exit_of_a_handler_ends_asyncio_run_after_a_whole_stop(caplog, place, number):
     steps = []
-    with pytest.raises(SystemExit, match="7"):
+    with pytest.raises(SystemExit, match="7") as raised:
         asyncio.run(worker(place, lambda: signal.raise_signal(number), steps))
     assert steps == ["stopped"]
+    # A second exit would have cut short the wait of `asyncio.run` for its tasks.
+    assert "_cancel_all_tasks" not in [each.name for each in raised.traceback]
     assert "did not drain" not in caplog.text
 
 

@@ -14,7 +14,7 @@ from gossip._app.entries.stored import cache, release, scans, storeless
 from gossip._store.model import model_at
 from gossip._store.rows import StoreError
 from gossip._store.store import Store
-from tests.app import disruptions
+from tests.app import disruptions, untidy
 from tests.app.pool import Pool, assert_caught, on, story_test
 from tests.support.entry_history import Call, apply, check, random_kind
 
@@ -36,6 +36,11 @@ class Site(Pool):
         self.calls, self.busy, self.has_store = {}, True, True
         self.model = model_at(URL)
         self._call_numbers = itertools.count()
+        self._vanished = untidy.watch_rows(self._was_taken)
+
+    def _was_taken(self, key, numbers):
+        takes = (call for call in self.calls.values() if call.kind == "take" and call.saw)
+        return any(take.saw[: len(numbers)] == numbers for take in takes)
 
     def _declare(self, app, worker):
         lists = {}
@@ -55,6 +60,20 @@ class Site(Pool):
         async def everything() -> dict[str, list[int]]:
             return lists
 
+        @app.function(handover=lists, timeout=60)
+        async def act_late(key: str, kind: str, number: int) -> None:
+            await untidy.outlast_the_drain()
+            self.calls[number].saw = apply(lists, key, kind, number)
+
+        @app.function(handover=lists, timeout=60)
+        def act_in_a_thread(key: str, kind: str, number: int) -> None:
+            untidy.outlast_the_drain_in_a_thread()
+            self.calls[number].saw = apply(lists, key, kind, number)
+
+        @app.function(handover=lists, timeout=60)
+        async def export() -> None:
+            await untidy.outlast_the_drain()
+
         async def client():
             while self.busy and not worker.stopping:
                 await self.call(worker, random.choice(KEYS), random_kind("nest"))
@@ -64,14 +83,16 @@ class Site(Pool):
             await asyncio.gather(client(), client())
 
         worker.lists, worker.act, worker.everything = lists, act, everything
+        worker.slow_acts = [act_late, act_late, act_in_a_thread]
+        worker.export = export
         worker.work = work
 
-    async def call(self, worker, key, kind):
+    async def call(self, worker, key, kind, act=None):
         number = next(self._call_numbers)
         call = self.calls[number] = Call(number, key, kind, self.world.now)
         try:
             with suppress(gossip.RemoteError):
-                await worker.act.at_owner(key, kind, number)
+                await (act or worker.act).at_owner(key, kind, number)
             call.ended, call.outcome = self.world.now, "acknowledged"
         except gossip.UnavailableError:
             call.outcome = "refused"
@@ -91,6 +112,7 @@ class Site(Pool):
         in_memory = sorted(item for worker in workers for item in worker.lists.items())
         parts = await on(workers[0], workers[0].everything.at_all())
         last = [await on(workers[0], self.call(workers[0], key, "read")) for key in KEYS]
+        assert not self._vanished, f"lost: the rows of {self._vanished}"
         check(call for call in self.calls.values() if call.saw is not None)
         assert {call.outcome for call in last} == {"acknowledged"}
         stored = [(call.key, call.saw) for call in last if call.saw]
@@ -141,7 +163,44 @@ async def the_store_fails_in_a_partition(site):
     await asyncio.gather(store_fails(site), long_partition(site))
 
 
+async def calls_outlast_a_stop(site):
+    """In a deploy, or in a restart of all workers."""
+    is_deploy = random.random() < 0.6
+    stopped = [disruptions.one_of(site)] if is_deploy else [*site.workers.values()]
+    caller = disruptions.one_of(site)
+    calls = [
+        site.call(
+            caller, key, random.choice(["add", "read", "take"]), random.choice(caller.slow_acts)
+        )
+        for key in random.sample(KEYS, 4)
+    ]
+    if random.random() < 0.5:
+        calls.append(caller.export.at_all())
+    ended = asyncio.gather(*(on(caller, call) for call in calls), return_exceptions=True)
+    ends = site.world.now + untidy.LONG_SECONDS
+    await asyncio.sleep(0.5)
+    if is_deploy:
+        await site.add()
+    await site.stop(*stopped)
+    if not is_deploy:
+        await site.restart()
+    await ended
+    await asyncio.sleep(ends - site.world.now)  # a call goes on when its caller has stopped
+
+
+async def calls_outlast_a_stop_while_the_store_fails(site):
+    async def fail_later():
+        await asyncio.sleep(random.uniform(10, 20))
+        site.model.fail(random.choice(["down", "full", "hang", "lose_answers"]))
+        await asyncio.sleep(random.uniform(0.1, 7))
+        site.model.heal()
+
+    await asyncio.gather(calls_outlast_a_stop(site), fail_later())
+
+
+UNTIDY_STOPS = [calls_outlast_a_stop, calls_outlast_a_stop_while_the_store_fails]
 FAULTS = [
+    *UNTIDY_STOPS,
     *disruptions.ALL,
     kill_all,
     restart_all,
@@ -152,15 +211,19 @@ FAULTS = [
 ]
 
 
-async def faults(world, choices=FAULTS):
+async def faults(world, choices=FAULTS, steps=5):
     site = Site(world)
     await site.add(3)
-    for _ in range(5):
+    for _ in range(steps):
         site.model.latency = random.choice([0.002, 0.002, 0.1])
         await asyncio.sleep(random.uniform(1, 4))
         await random.choice(choices)(site)
         await disruptions.recovery(site)
     await site.check()
+
+
+async def untidy_stops(world):
+    await faults(world, UNTIDY_STOPS, steps=2)
 
 
 async def deploys(world):
@@ -198,7 +261,7 @@ async def upgrades(world):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("story", [deploys, faults, upgrades])
+@pytest.mark.parametrize("story", [deploys, faults, untidy_stops, upgrades])
 @story_test(within=3600)
 async def test_no_acknowledged_call_is_lost_and_no_answer_is_stale(world, story):
     await story(world)
@@ -298,6 +361,7 @@ outages = partial(faults, choices=[store_fails])
         (answer_before_the_store_confirms, outages),
         (let_overlapping_calls_go_on_after_a_failure, outages),
         (let_one_write_confirm_calls_that_end_during_it, outages),
+        (untidy.save_the_emptied_dict, untidy_stops),
         (send_entries_without_a_mark, upgrades),
         (send_no_rows_at_a_rollback, upgrades),
         (use_marked_rows_whose_entries_were_deleted, upgrades),

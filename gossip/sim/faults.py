@@ -235,8 +235,7 @@ FAULTS: Mapping[str, Fault] = {
 }
 
 
-# Faults for pools with the Serf layer. None of them prunes a member, because a running member that
-# was wrongly declared failed and then pruned would be missing permanently, as in Serf itself.
+# Faults for pools with the Serf layer.
 
 
 def send_events(pool: Pool) -> None:
@@ -272,11 +271,39 @@ def change_tags(pool: Pool) -> None:
 
 
 def force_leave(pool: Pool) -> None:
-    """Force-leaves a random node. If that node is running, it refutes the claim."""
+    """Force-leaves a random node, in half of the cases with a prune. If that node is running, it
+    refutes the claim."""
     (number,) = pick_running(pool, 1)
     name = b"node-%d" % pool.random.below(len(pool))
     serf = pool.layers[number].serf
-    pool.submit(number, lambda _, now: serf.force_leave(name, False, now))
+    prune = bool(pool.random.below(2))
+    pool.submit(number, lambda _, now: serf.force_leave(name, prune, now))
+
+
+def prune_live_member(pool: Pool) -> None:
+    """Prunes a member that is frozen briefly, so that it can still refute within the 6 s of a
+    prune. Needs a pool without other faults."""
+    sender, target = pool.choose(2)
+    pool.engine.pause(target, between(pool, 1, 5000), "frozen")
+    serf = pool.layers[sender].serf
+    pool.submit(sender, lambda _, now: serf.force_leave(b"node-%d" % target, True, now))
+
+
+def erased_members(pool: Pool) -> set[int]:
+    """The nodes that are alive for some node's memberlist, but missing from its Serf layer."""
+    return {
+        about
+        for number, layer in pool.layers.items()
+        for about, (state, *_) in pool.engine.rows(number).items()
+        if state == "alive" and layer.member(f"node-{about}") is None
+    }
+
+
+def restart_erased_members(pool: Pool) -> None:
+    """Restarts the members that faults have kept from refuting a prune, as an operator must."""
+    for number in sorted(erased_members(pool)):
+        pool.kill(number)
+        restart_node(pool, number)
 
 
 SERF_FAULTS: Mapping[str, Fault] = {

@@ -8,7 +8,7 @@ import pytest
 import gossip
 import gossip.sim
 from gossip.consensus import LeadLost, blocking
-from tests.consensus.groups import voter_and_client
+from tests.virtual.group_members import voter_and_client
 
 
 async def start_holder(group, clean_up):

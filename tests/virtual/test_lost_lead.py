@@ -10,7 +10,7 @@ import pytest
 import gossip
 import gossip.sim
 from gossip.consensus import LeadLost, session
-from tests.consensus.groups import sole_voter
+from tests.virtual.group_members import sole_voter
 
 
 async def sleep():

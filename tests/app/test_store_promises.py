@@ -36,7 +36,7 @@ class Site(Pool):
         self.calls, self.busy, self.has_store = {}, True, True
         self.model = model_at(URL)
         self._call_numbers = itertools.count()
-        self._vanished = untidy.watch_rows(self._was_taken)
+        self._vanished = untidy.watch_rows(world, self._was_taken)
 
     def _was_taken(self, key, numbers):
         takes = (call for call in self.calls.values() if call.kind == "take" and call.saw)

@@ -146,7 +146,7 @@ class UntidyFleet(Fleet):
         super().__init__(world, form, keys=[])
         self.has_store = form == "stored dict"
         self.finished, self.deleted = set(), set()
-        self.vanished = untidy.watch_rows(lambda key, _: key in self.deleted)
+        self.vanished = untidy.watch_rows(world, lambda key, _: key in self.deleted)
         self._numbers = itertools.count()
 
     def declare(self, app, worker):

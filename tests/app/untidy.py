@@ -5,6 +5,7 @@ import asyncio
 import random
 import time
 
+import gossip.sim
 from gossip._app import limits
 from gossip._app.entries.stored import group, rows
 from gossip._app.values.codec import unpack
@@ -38,7 +39,7 @@ def outlast_the_drain_in_a_thread():
     time.sleep(random.uniform(limits.DRAIN_SECONDS, LONG_SECONDS))
 
 
-def watch_rows(was_deleted):
+def watch_rows(world: gossip.sim.World, was_deleted):
     """Returns a list that gets each entry whose row is deleted or emptied, unless
     `was_deleted(key, value)` says that the program has deleted the entry."""
     model, vanished = model_at(URL), []
@@ -53,7 +54,8 @@ def watch_rows(was_deleted):
         before = entries_of(swap)
         is_written = apply(swap)
         if not entries_of(swap):
-            vanished.extend(pair for pair in map(unpack, before) if not was_deleted(*pair))
+            lost = (pair for pair in map(unpack, before) if not was_deleted(*pair))
+            vanished.extend(f"{pair} at {world.now:.3f} s" for pair in lost)
         return is_written
 
     model.apply = watched

@@ -51,7 +51,7 @@ async def print_failure(found, scenario, pools, options):
     if is_same_fault(found, await replay(shrunken.steps, options.patience)):
         print(f"  {len(found.steps)} steps, shrunk to {len(shrunken.steps)}:\n{shrunken}")
     else:
-        print(f"  it depends on timing, so these are all its steps:\n{found}")
+        print(f"  the shrunken steps did not fail again, so these are all its steps:\n{found}")
 
 
 async def main(network, options):

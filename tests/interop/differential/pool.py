@@ -57,6 +57,8 @@ class Pool:
             each.clear()
 
     async def get(self, read, query="", **more):
+        """Agents ignore `run`. It keeps a stale cached response from failing later replays."""
+        query = f"run={self._run}&{query}".rstrip("&")
         return await self.agents[read.agent].get(await self._fill(read.path), query, **more)
 
     async def apply(self, step):

@@ -15,6 +15,7 @@ from .steps import Read, Step
 from .watcher import Watcher
 
 RESTART_SECONDS = 15
+UNCACHED = "pretty"  # our agent computes such a response anew
 
 
 class Difference(NamedTuple):
@@ -111,13 +112,13 @@ class Replay:
             if is_known and Accepted.FILTER_CRASH in self._options.accepted:
                 return None
             raise
-        reply = await self._ours.get(read)
+        reply = await self._ours.get(read, "" if self._played else UNCACHED)
         result = self._normalize_ours(read.path, reply)
         watcher = self._watchers.get(read)
         if watcher and (text := self._index_fault(read, reply.index, result)):
             return self._difference("index", read, text)
         if text := describe_difference(result, expected):
-            fresh = self._normalize_ours(read.path, await self._ours.get(read, "pretty"))
+            fresh = self._normalize_ours(read.path, await self._ours.get(read, UNCACHED))
             return self._difference("cache" if fresh == expected else "read", read, text)
         if watcher and watcher.reply != reply:
             watched = watcher.reply and self._normalize_ours(read.path, watcher.reply)

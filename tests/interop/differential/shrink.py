@@ -7,7 +7,9 @@ NEEDED_FIELDS = "Name", "Node", "LockDelay"
 
 
 def is_same_fault(one, other):
-    if other is None or (one.rule, one.read) != (other.rule, other.read):
+    if other is None or not other.steps:  # without steps, the pools differed after their reset
+        return False
+    if (one.rule, one.read) != (other.rule, other.read):
         return False
     return one.read is not None or one.steps[-1].path == other.steps[-1].path
 

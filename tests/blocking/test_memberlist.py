@@ -473,7 +473,7 @@ def test_a_node_closes_if_a_callback_ends_its_loop(caplog: pytest.LogCaptureFixt
         address = str(a.address)
         a._portal._loop.call_soon_threadsafe(give_up)
         a._portal._thread.join(SECONDS_MAX)
-        with node("successor", bind=address):  # the port is free
+        with Memberlist("successor", bind=address):  # the port is free
             assert "a callback has ended its thread" in caplog.text
 
 

@@ -15,11 +15,12 @@ async def test_a_seed_beside_a_dead_one_gets_the_events_of_short_commands(world)
     deploy.seeds = ["n0", "off"]
     deploy.greets = False
     world.crash(await world.run(deploy.worker, "off", ["off"]))
-    await world.run(deploy.worker, "n0", deploy.seeds)
-    for number in range(10):
+    for number in range(4):
+        await world.run(deploy.worker, f"n{number}", deploy.seeds)
+    for number in range(15):
         world.start(deploy.command, f"command-{number}")
         await asyncio.sleep(3)
-    assert deploy.latest["n0"].events == [b"%d" % number for number in range(10)]
+    assert deploy.latest["n0"].events == [b"%d" % number for number in range(15)]
 
 
 @pytest.mark.slow

@@ -163,6 +163,8 @@ async def test_a_datacenter_for_each_cluster(tmp_path):
     async with machine_and_clusters(tmp_path) as (machine, blue, green):
         await machine.type(block("docs/clusters.md", "--wan-key-file"), MACHINE)
         await each_of([blue, green], install)
+        members = "gossip members --rpc-auth-file /etc/gossip/rpc/rpc.key"
+        await blue.pods["gossip-wan"].until(members, "node-blue")
         await resolves(blue.node, "web.service.consul", blue)
         await resolves(blue.node, "web.service.green.consul", green)
         await resolves(machine, "web.service.blue.consul", blue)

@@ -134,3 +134,20 @@ async def test_a_check_with_an_id_needs_no_name() -> None:
         check = {"CheckID": "up", "ServiceID": "db", "Status": "critical"}
         await ask(a.address, "catalog/register", DB | {"Check": check})
         assert a.services.find("db")[0].status is Health.CRITICAL
+
+
+async def test_a_failed_service_never_passes_while_its_node_is_deregistered(monkeypatch) -> None:
+    """Another agent may read its catalog between any two of the deletions."""
+    async with server("a") as a:
+        await ask(a.address, "catalog/register", DB | {"Check": {"Name": "up", "ServiceID": "db"}})
+        shared_type = type(a.services.node.state.shared)
+        pop = shared_type.pop
+        passing = []
+
+        def pop_and_look(*arguments):
+            pop(*arguments)
+            passing.append(len(a.services.find("db", passing=True)))
+
+        monkeypatch.setattr(shared_type, "pop", pop_and_look)
+        await ask(a.address, "catalog/deregister", {"Node": DB["Node"]})
+        assert passing == [0, 0, 0]

@@ -59,7 +59,7 @@ def rpc(command: Callable[..., Any]) -> Callable[..., Any]:
     )
     auth = click.option(
         "--rpc-auth-file",
-        type=click.Path(exists=True, dir_okay=False),
+        type=click.Path(dir_okay=False),  # click's error for a missing file would repeat a key
         help="File with the key of the agent's RPC; or set GOSSIP_RPC_AUTH.",
     )
     return address(auth(called))

@@ -77,6 +77,13 @@ def test_a_key_in_place_of_a_files_name(tmp_path, line):
         assert not repeats(key, result.output)
 
 
+@pytest.mark.parametrize("words", ["members --rpc-auth-file", "snapshot save backup --token-file"])
+def test_a_command_does_not_repeat_a_key_in_place_of_its_file(words):
+    result = CliRunner().invoke(main, [*words.split(), KEYS[0]])
+    assert (result.exit_code, HIDDEN in result.output) == (2, True), result.output
+    assert not repeats(KEYS[0], result.output)
+
+
 def test_a_private_key_in_place_of_a_certificates_file(tmp_path):
     pem = certificate().decode()
     output = validate(tmp_path / "a.toml", f"http_cert_file = {json.dumps(pem)}").output

@@ -15,6 +15,7 @@ import pytest
 import gossip
 from gossip._io import clock, limits
 from gossip._io.tcp_state import reset_on_close
+from gossip._native.tcp import HAS_POLLER
 from tests.support.nodes import node, serf_node
 from tests.support.stream_fuzz import PING, read_all
 from tests.support.waiting import until
@@ -94,6 +95,26 @@ async def test_streams_beyond_the_limit_of_the_core_are_closed():
             await until(lambda: a.stats().core["streams_refused"] == 8)
             assert len(connections_of(a)) == 112
         await until(lambda: not connections_of(a))
+
+
+@pytest.mark.skipif(not HAS_POLLER, reason="needs the build for Linux")
+@pytest.mark.parametrize("transport", ["udp", "tcp"])
+async def test_a_reliable_message_fails_if_its_stream_is_beyond_the_limit(transport):
+    settings = {"tcp_timeout": 60.0, "transport": transport, "crash_evidence": False}
+    async with node("a", **settings) as a, node("b", a, **settings) as b:
+        messages = a.events(gossip.MessageReceived, snapshot=False)
+        await until(lambda: not connections_of(a))
+        with ExitStack() as stack:
+            for _ in range(113):
+                stack.enter_context(socket.create_connection(a.address))
+            await until(lambda: a.stats().core["streams_refused"])
+            # Many at once, so that some are closed before their first byte is sent.
+            sends = [b.send("a", b"refused", reliable=True) for _ in range(60)]
+            results = await asyncio.gather(*sends, return_exceptions=True)
+            assert {type(each) for each in results} == {gossip.RequestError}
+        await until(lambda: not connections_of(a))
+        await b.send("a", b"accepted", reliable=True)
+        assert (await messages.get()).payload == b"accepted"
 
 
 async def test_without_descriptors_a_dial_fails_and_accepting_resumes_later(monkeypatch, caplog):

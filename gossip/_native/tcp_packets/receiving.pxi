@@ -48,7 +48,15 @@ cdef bint receive_frames(table_t* t, packet_connection_t* c) noexcept nogil:
     cdef slot_t packet
     cdef size_t wanted = parse_frame(c.buffer, c.size, &packet) - c.size + READ_AHEAD_BYTES
     cdef uint8_t* end = buffer_extend(c, wanted)
-    cdef ssize_t count = 0 if end == NULL else recv(c.fd, end, wanted, 0)
+    cdef ssize_t count = 0 if end == NULL else 1
+    if count == 1 and not c.greeted:
+        count = recv(c.fd, end, 1, MSG_PEEK)
+        # A refused stream must stay unread, so that the close resets it. Otherwise its sender would
+        # take the close as the confirmation of a message.
+        if count == 1 and end[0] != FRAME_MARK:
+            return False
+    if count == 1:
+        count = recv(c.fd, end, wanted, 0)
     if count == 0 or (count < 0 and errno != EAGAIN and errno != EINTR):
         return False
     c.size += max(count, 0)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import socket
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
@@ -11,6 +12,7 @@ import pytest
 from yarl import URL
 
 import gossip
+from gossip._io.tcp_state import reset_on_close
 from gossip._tls.pool_tls import derive_identity, pool_server_context
 from gossip.agent.component import Context
 from gossip.agent.component_list import INNER_COMPONENTS, build
@@ -179,6 +181,42 @@ async def test_if_a_gateway_is_silent_the_next_one_is_asked(method) -> None:
             with pytest.raises(HTTPError, match=r"gateway s .* may or may not have carried out"):
                 await asked
             assert sound.asked.empty()
+
+
+@pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
+@pytest.mark.parametrize("resets", [False, True])
+async def test_only_a_read_is_repeated_if_its_connection_breaks(method, resets) -> None:
+    class BreaksOnce(Mock):
+        async def _serve(self, reader, writer) -> None:
+            if not self.asked.empty():
+                return await super()._serve(reader, writer)
+            self.asked.put_nowait(await reader.readuntil(b"\r\n\r\n"))
+            reset_on_close(writer.get_extra_info("socket"), resets)
+            writer.transport.abort()
+
+    mock = BreaksOnce("5")
+    async with node("a") as a, mock.of(a), AsyncExitStack() as stack:
+        way = stack.push_async_exit(LanForwarder(a, "dc1"))
+        asked = way.forward("dc2", RemoteRequest(URL("/v1/event/fire/x?dc=dc2"), method))
+        if method == "GET":
+            assert (await asked).body == b"5"
+        else:
+            with pytest.raises(HTTPError, match="may or may not have carried out"):
+                await asked
+            assert mock.asked.qsize() == 1
+
+
+async def test_a_write_goes_to_the_next_gateway_if_its_connection_is_refused() -> None:
+    mock = Mock("5")
+    async with node("a") as a, node("g", a) as g, mock.of(g), AsyncExitStack() as stack:
+        way = stack.push_async_exit(LanForwarder(a, "dc1"))
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            a.state[GATEWAY] = str(closed.getsockname()[1]).encode()
+            await waiting.until(lambda: len(a.state.find(GATEWAY)) == 2)
+            way._last["dc2"] = "a"
+            response = await way.forward("dc2", RemoteRequest(URL("/v1/kv/x?dc=dc2"), "PUT"))
+        assert (response.body, mock.asked.qsize()) == (b"5", 1)
 
 
 async def test_without_a_key_a_gateway_has_the_guard_of_http() -> None:

@@ -106,6 +106,52 @@ async def test_a_rule_refuses_new_calls_and_ends_open_ones() -> None:
             await web.connect("db")
 
 
+@pytest.mark.parametrize("is_complete", [True, False])
+async def test_a_slow_reader_gets_all_data_that_had_ended_before_a_reset(is_complete) -> None:
+    """A proxy resets its half-closed calls when it stops."""
+    async with meshes("web", "db") as (web, db):
+
+        async def answer(reader, writer) -> None:
+            writer.write(b"one\ntwo\n")
+            if is_complete:
+                writer.write_eof()
+            await reader.readexactly(1)
+            writer.transport.abort()
+
+        await db.serve(answer)
+        async with call(web.connect("db")) as (reader, writer):
+            assert await reader.readline() == b"one\n"
+            writer.write(b"x")
+            await writer.transport.lost
+            if is_complete:
+                assert await reader.read() == b"two\n"
+            else:
+                with pytest.raises(ConnectionResetError):
+                    await reader.read()
+            with pytest.raises(ConnectionResetError):
+                await writer.drain()
+
+
+async def test_a_new_denial_withholds_unread_data_that_has_ended() -> None:
+    readers: asyncio.Queue[asyncio.StreamReader] = asyncio.Queue()
+
+    async def hold(reader, writer) -> None:
+        readers.put_nowait(reader)
+        await asyncio.Event().wait()
+
+    async with meshes("web", "db") as (web, db):
+        await db.serve(hold)
+        async with call(web.connect("db")) as (_, writer):
+            writer.write(b"unread")
+            writer.write_eof()
+            reader = await readers.get()
+            await until(lambda: reader._eof)
+            await denied(db)
+            await writer.transport.lost
+            with pytest.raises(ConnectionAbortedError, match="may not call"):
+                await reader.read()
+
+
 async def test_a_handler_that_fails_is_logged_and_is_an_error_for_its_caller(caplog) -> None:
     async def fail(reader, writer) -> None:
         writer.write(await reader.read())

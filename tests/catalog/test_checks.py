@@ -119,6 +119,38 @@ async def test_an_http_check_accepts_an_ipv4_address_in_brackets() -> None:
     assert status is WELL, output
 
 
+@pytest.mark.parametrize("loop", [asyncio.new_event_loop, uvloop.new_event_loop])
+@pytest.mark.parametrize(
+    ("method", "status", "health", "output"),
+    [
+        ("HEAD", 200, WELL, ""),
+        ("HEAD", 429, WARNS, ""),
+        ("HEAD", 503, ILL, ""),
+        ("GET", 204, WELL, ""),
+        ("GET", 200, WELL, "a\n\nb"),
+        ("GET", 503, ILL, "a\n\nb"),
+    ],
+)
+def test_an_http_check_ignores_a_body_where_none_is_allowed(
+    loop, method, status, health, output
+) -> None:
+    """Django under uWSGI sends such bodies."""
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(b"HTTP/1.1 %d Text\r\nContent-Length: 4\r\n\r\na\n\nb" % status)
+        writer.close()
+
+    async def check() -> None:
+        async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+            url = "http://{}:{}/health".format(*server.sockets[0].getsockname())
+            found = await HTTP(url, method=method).look()
+        assert found == (health, f"HTTP {method} {url}: {status} Text Output: {output}")
+
+    with asyncio.Runner(loop_factory=loop) as runner:
+        runner.run(check())
+
+
 async def test_a_check_that_an_old_aiohttp_cannot_run_names_the_version(monkeypatch) -> None:
     monkeypatch.setattr("aiohttp.TCPConnector", lambda: None)  # it lacks an argument
     monkeypatch.setattr("importlib.metadata.version", lambda _: "3.11.18")

@@ -34,6 +34,54 @@ def test_a_streams_user_message_is_delivered_as_reliable() -> None:
     assert stream.written == b""
 
 
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"enable_compression": 0},
+        {"enable_compression": 1},
+        {"keys": [bytes(32)], "gossip_verify_incoming": 0},
+    ],
+    ids=["plain", "compressed", "encrypted"],
+)
+def test_a_reliable_message_that_outlasts_the_receivers_timeout_fails_at_its_sender(settings):
+    receiver, sender = Solo.start(tcp_timeout_ns=SECOND, **settings), Solo.start(**settings)
+
+    def serve_without_last_byte(written):
+        stream = receiver.dial(bytes(written[:-1]))
+        receiver.run_for(SECOND)
+        assert stream.closed_at is not None
+        return bytes(stream.written)
+
+    sender.member("peer", dialled="accept", serve=serve_without_last_byte)
+    request = sender.swim.send(b"peer", b"hello" * 1000, True, sender.now)
+    sender.collect()
+    sender.run_for(10 * MILLISECOND)
+    error = "remote error: the message took longer than tcp_timeout there; try again"
+    assert sender.events_of("done") == [("done", request, error, 0)]
+    assert not messages(receiver)
+    assert not receiver.events_of("misfit")
+
+
+def test_a_slow_reliable_message_within_the_timeout_gets_no_error() -> None:
+    solo = Solo.start(tcp_timeout_ns=SECOND)
+    message = wire.user_message(b"hello")
+    stream = solo.dial(message[:-1])
+    solo.run_for(SECOND - 1)
+    solo.feed(stream, message[-1:])
+    solo.run_for(SECOND)
+    assert [payload for payload, *_ in messages(solo)] == [b"hello"]
+    assert stream.written == b""
+
+
+@pytest.mark.parametrize("sent", [b"", b"\xf4\x04po"], ids=["nothing", "half a label"])
+def test_a_caller_that_has_begun_no_message_gets_no_error_at_the_timeout(sent: bytes) -> None:
+    solo = Solo.start(tcp_timeout_ns=SECOND)
+    stream = solo.dial(sent)
+    solo.run_for(SECOND)
+    assert stream.closed_at is not None
+    assert stream.written == b""
+
+
 def test_an_empty_user_message_of_a_stream_is_not_delivered() -> None:
     solo = Solo.start()
     solo.dial(wire.user_message(b""))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from datetime import datetime
-from urllib.parse import quote
 from uuid import UUID
 
 import consul
@@ -156,21 +155,6 @@ async def test_a_member_joins_and_a_failed_one_is_made_to_leave() -> None:
         assert (await ask(a.address, "agent/join/x?wan=1", b"")).status == 501
         await b.services.node.close()
         assert (await ask(a.address, "agent/force-leave/b?prune", b"")).status == 200
-
-
-async def test_a_filter_selects_members() -> None:
-    async def names(expression):
-        found = await ask(a.address, f"agent/members?filter={quote(expression)}")
-        return [each["Name"] for each in found.json]
-
-    async with server("a") as a, server("b") as b:
-        await b.services.node.set_tags({"role": "db"})
-        await a.services.node.join(str(b.services.node.address))
-        assert await names("") == await names("Status == 1") == ["a", "b"]
-        assert await names("Status == 4") == []
-        assert await names('Tags["role"] == db') == ["b"]
-        assert await names("Name != b and ProtocolCur != 0") == ["a"]
-        assert (await ask(a.address, "agent/members?filter=Role==db")).status == 400
 
 
 async def test_nodes_have_coordinates() -> None:

@@ -1,4 +1,4 @@
-"""A part of a write that the agent accepts, but cannot carry out, is logged."""
+"""A part of a request that the agent accepts, but cannot carry out, is logged."""
 
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -29,6 +29,14 @@ async def test_force_leave_with_wan_removes_no_member_of_the_local_pool(caplog):
         assert "`wan` does nothing" in caplog.text
         await ask(a.address, "agent/force-leave/b?wan=false", b"")
         assert node.member("b").status is gossip.Status.LEFT
+
+
+async def test_a_filter_on_consuls_own_tags_hides_no_member_and_warns(caplog):
+    async with server("a") as a:
+        for query, warnings in ("", 0), ("Tags.dc==dc1", 1):
+            [member] = (await ask(a.address, f"agent/members?filter={query}")).json
+            assert member["Name"] == "a"
+            assert caplog.text.count("agent/members does nothing") == warnings
 
 
 async def test_a_write_with_a_namespace_header_warns_once(caplog):

@@ -38,16 +38,6 @@ CHECK: Fields = {
 }
 ENTRY: Fields = {"Node": NODE, "Service": SERVICE, "Checks": (CHECK,)}
 
-_PROTOCOLS = (
-    *("ProtocolMin", "ProtocolMax", "ProtocolCur"),
-    *("DelegateMin", "DelegateMax", "DelegateCur"),
-)
-MEMBER: Fields = {
-    **dict.fromkeys(("Name", "Addr"), str),
-    **dict.fromkeys(("Port", "Status", *_PROTOCOLS), int),
-    "Tags": MAP,
-}
-
 _STATUSES = {
     Status.ALIVE: 1,
     Status.SUSPECT: 1,
@@ -67,6 +57,12 @@ def member(one: Member) -> dict[str, Any]:
         "Status": _STATUSES[one.status],
         **protocols,
     }
+
+
+_PROTOCOLS = (
+    *("ProtocolMin", "ProtocolMax", "ProtocolCur"),
+    *("DelegateMin", "DelegateMax", "DelegateCur"),
+)
 
 
 def node(host: Host, datacenter: str, index: int) -> dict[str, Any]:

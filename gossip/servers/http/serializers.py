@@ -31,6 +31,7 @@ ROW: Fields = {
     "ServiceName": str,
     **{f"Service{name}": kind for name, kind in SERVICE.items() if name != "Service"},
 }
+_OF_SERVICE = {"ServiceName" if name == "Service" else f"Service{name}": name for name in SERVICE}
 CHECK: Fields = {
     **dict.fromkeys(("Node", "CheckID", "Name", "Status", "Notes", "Output", "Type"), str),
     **dict.fromkeys(("ServiceID", "ServiceName"), str),
@@ -45,6 +46,11 @@ _STATUSES = {
     Status.LEFT: 3,
     Status.FAILED: 4,
 }
+
+
+def json_text(value: str) -> Any:
+    """Like `to_jsonable`, but much faster for ASCII."""
+    return value if value.isascii() else to_jsonable(value)
 
 
 def member(one: Member) -> dict[str, Any]:
@@ -71,11 +77,11 @@ def node(host: Host, datacenter: str, index: int) -> dict[str, Any]:
         names += ["lan_ipv6", "wan_ipv6"] if ":" in host.address else ["lan_ipv4", "wan_ipv4"]
     return {
         "ID": "",
-        "Node": to_jsonable(host.name),
+        "Node": json_text(host.name),
         "Address": host.address,
         "Datacenter": datacenter,
         "TaggedAddresses": dict.fromkeys(names, host.address),
-        "Meta": to_jsonable(host.meta),
+        "Meta": to_jsonable(host.meta) if host.meta else {},
         "CreateIndex": index,
         "ModifyIndex": index,
     }
@@ -83,8 +89,7 @@ def node(host: Host, datacenter: str, index: int) -> dict[str, Any]:
 
 def service(one: Service) -> dict[str, Any]:
     passing, warning = one.weights
-    tagged = tagged_addresses_to_json(one.tagged_addresses)
-    return {
+    found = {
         "ID": one.id,
         "Service": one.name,
         "Tags": list(one.tags),
@@ -93,9 +98,12 @@ def service(one: Service) -> dict[str, Any]:
         "Address": one.address,
         "Weights": {"Passing": passing, "Warning": warning},
         "EnableTagOverride": False,
-        **({"TaggedAddresses": tagged} if tagged else {}),
-        **(_connect_fields(one) if one.kind or one.native else {}),
     }
+    if one.tagged_addresses:
+        found["TaggedAddresses"] = tagged_addresses_to_json(one.tagged_addresses)
+    if one.kind or one.native:
+        found |= _connect_fields(one)
+    return found
 
 
 def _connect_fields(one: Service) -> dict[str, Any]:
@@ -120,6 +128,26 @@ def row(instance: Instance, datacenter: str, index: int) -> dict[str, Any]:
     }
 
 
+class LazyRow:
+    """Gives a filter the fields of `row`, but serializes the node or the service only if the filter
+    reads one of its fields."""
+
+    __slots__ = ("_datacenter", "_instance", "_node", "_service")
+
+    def __init__(self, instance: Instance, datacenter: str) -> None:
+        self._instance = instance
+        self._datacenter = datacenter
+        self._node: dict[str, Any] | None = None
+        self._service: dict[str, Any] | None = None
+
+    def get(self, name: str) -> Any:
+        if name in _OF_SERVICE:
+            self._service = self._service or service(self._instance.service)
+            return self._service.get(_OF_SERVICE[name])
+        self._node = self._node or node(self._instance.host, self._datacenter, 0)
+        return self._node["Meta" if name == "NodeMeta" else name]
+
+
 def entry(instance: Instance, datacenter: str, index: int) -> dict[str, Any]:
     """Serializes an instance with its node and checks, for `health/service`."""
     of_service = {**service(instance.service), "CreateIndex": index, "ModifyIndex": index}
@@ -135,7 +163,7 @@ def check(one: Check, host: Host, of: Service | None) -> dict[str, Any]:
     """Serializes a check. of: the service that it belongs to."""
     of = of if one.service_id else None
     return {
-        "Node": to_jsonable(host.name),
+        "Node": json_text(host.name),
         "CheckID": one.id,
         "Name": one.name,
         "Status": str(one.status),

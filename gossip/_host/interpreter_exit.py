@@ -23,12 +23,15 @@ has_crashed = False
 
 def is_crashing() -> bool:
     """Whether the process is exiting on an uncaught exception. Never true in an interactive
-    session."""
+    session, or in a worker of uWSGI: both print such an exception, and go on."""
+    from gossip._host import uwsgi  # imported late, so that `import gossip` stays fast
+
     trace = getattr(sys, "last_traceback", None)
     # Tk, pytest and consoles also set `last_traceback`, for exceptions that they catch. Only the
     # traceback of an uncaught exception starts at the outermost frame.
     uncaught = trace is not None and trace.tb_frame.f_back is None
-    return has_crashed or (uncaught and not hasattr(sys, "ps1"))
+    survives = hasattr(sys, "ps1") or uwsgi.current_module() is not None
+    return has_crashed or (uncaught and not survives)
 
 
 def call_when_main_thread_ends(function: Callable[[], None]) -> None:

@@ -76,3 +76,50 @@ async def test_a_chain_reload_keeps_the_state_and_a_stop_waits_for_no_successor(
         await asyncio.to_thread(server.wait, SECONDS_MAX)
     assert "no member took over" in log.read_text()
     assert "did not drain" not in log.read_text()
+
+
+OWN_NODE = """
+import gossip.blocking
+
+site, views = gossip.blocking.App("site"), {}
+
+@site.function(handover=views)
+def count(page: str) -> int:
+    views[page] = views.get(page, 0) + 1
+    return views[page]
+
+site.start(gossip.blocking.Node().start())
+
+def application(environ, start_response):
+    start_response("200 OK", [])
+    yield b"%d" % sum(map(count.at_owner, "abcdefghij"))
+    if environ["PATH_INFO"] == "/export":
+        raise ConnectionError("the database is gone")
+"""
+
+
+@pytest.mark.parametrize("path", ["/", "/export"])
+async def test_a_worker_hands_over_at_its_stop_although_a_request_has_raised(tmp_path, path):
+    need("pyuwsgi")
+    (tmp_path / "wsgi.py").write_text(OWN_NODE)
+    options = "--master --die-on-term --lazy-apps --http-socket ./http --wsgi-file wsgi.py"
+    variables = os.environ | {"PYTHONPATH": str(Path(gossip.__file__).parents[1])}
+    command = sys.executable, "-c", "import pyuwsgi; pyuwsgi.run()", *options.split()
+    transport = httpx.AsyncHTTPTransport(uds=str(tmp_path / "http"))
+    site, views = gossip.App("site"), {}
+
+    @site.function(handover=views)
+    def count(page: str) -> int:
+        views[page] = views.get(page, 0) + 1
+        return views[page]
+
+    async with gossip.Node("other") as other, site.run(other):
+        events = other.events(gossip.MemberLeft, gossip.MemberFailed, snapshot=False)
+        with running(*command, cwd=tmp_path, env=variables, start_new_session=True) as server:
+            await other.wait_for(2, timeout=SECONDS_MAX)
+            async with httpx.AsyncClient(transport=transport, timeout=SECONDS_MAX) as client:
+                assert (await client.get(f"http://site{path}")).text == "10"
+            server.terminate()
+            await asyncio.to_thread(server.wait, SECONDS_MAX)
+        assert isinstance(await events.get(timeout=SECONDS_MAX), gossip.MemberLeft)
+        assert views == dict.fromkeys("abcdefghij", 1)

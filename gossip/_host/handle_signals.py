@@ -83,7 +83,9 @@ class ShutdownSignals(OwnHandler, ABC):
             return
         self.received += 1
         previous = self._previous[number]
-        if own_handler(previous) is not None:
+        outer = own_handler(previous)
+        # The handler of a parent process's block would send the signal again, without end.
+        if isinstance(outer, ShutdownSignals) and outer._process == self._process:
             previous(number, frame)  # the enclosing block's handler: that block ends too
         if not self._begun:
             self._abort_start()

@@ -196,3 +196,41 @@ def test_a_program_ends_without_a_failure_and_its_children_can_be_ended() -> Non
         [sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=SECONDS_MAX
     )
     assert (done.stdout, done.stderr, done.returncode) == (f"{-signal.SIGTERM}\nleft\n", "", 0)
+
+
+CHILD_WITH_A_NODE = """
+import asyncio, os, signal, sys, warnings
+import gossip, gossip.blocking
+
+warnings.filterwarnings("ignore", ".*use of fork", DeprecationWarning)  # since Python 3.12
+
+def node(kind, name):
+    return kind(name, bind="127.0.0.1:0", handle_signals=True)
+
+def blocking():
+    with node(gossip.blocking.Node, "outer"):
+        with node(gossip.blocking.Node, "inner"):
+            os.kill(os.getpid(), signal.SIGTERM)
+        print("the outer block goes on")
+
+async def on_a_loop():
+    async with node(gossip.Node, "child"):
+        os.kill(os.getpid(), signal.SIGTERM)
+        await asyncio.Event().wait()
+
+with node(gossip.blocking.Node, "parent"):
+    if os.fork() == 0:
+        blocking() if sys.argv[1] == "blocking" else asyncio.run(on_a_loop())
+        print("left", flush=True)
+        os.kill(os.getpid(), signal.SIGTERM)  # after its block, the child ends as ever
+        os._exit(1)
+    print(os.waitstatus_to_exitcode(os.wait()[1]))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("form", ["blocking", "async"])
+def test_a_signal_ends_the_blocks_of_a_child_that_was_forked_inside_a_block(form: str) -> None:
+    command = [sys.executable, "-c", CHILD_WITH_A_NODE, form]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX)
+    assert (done.stdout, done.stderr, done.returncode) == (f"left\n{-signal.SIGTERM}\n", "", 0)

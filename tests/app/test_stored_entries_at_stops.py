@@ -181,6 +181,28 @@ async def test_a_late_call_removes_no_initial_entry_of_the_next_run(world, pause
     await run_alone(world, cleans_up_slowly, program)
 
 
+@gossip.sim.test(seeds=1)
+async def test_the_unsaved_change_of_a_cancelled_call_is_no_initial_entry_of_the_next_run(world):
+    async def assigns_in_its_finally(views, page):
+        try:
+            await forever()
+        finally:
+            views[page] = views.get(page, 0) + 10
+
+    async def program(app, worker, node):
+        async with app.run(node):
+            await count(worker, KEYS[1:])
+            calls = asyncio.create_task(call_each(worker.wait.at_owner))
+            await asyncio.sleep(1)
+        await calls
+        await asyncio.sleep(1)
+        assert not worker.views
+        async with app.run(node):
+            assert await count(worker, KEYS[:2]) == [1, 2]
+
+    await run_alone(world, assigns_in_its_finally, program)
+
+
 @pytest.mark.parametrize("late", ["call", "task"])
 @gossip.sim.test(seeds=1)
 async def test_code_that_ends_after_a_failed_write_removes_no_entry_of_a_new_run(world, late):

@@ -271,6 +271,53 @@ async def test_on_gap_is_called_again_after_what_it_awaited_was_cancelled(world,
             loads[-1].cancel()
 
 
+@pytest.mark.parametrize("pause", [1, 20], ids=["gap during the call", "gap after the call"])
+@gossip.sim.test(seeds=1)
+async def test_on_gap_is_called_again_after_a_timeout_that_follows_a_failed_task_group(
+    world, monkeypatch, pause
+):
+    monkeypatch.setattr(limits, "READER_BYTES", 0)
+    calls = []
+
+    async def fetch():
+        raise ConnectionRefusedError
+
+    async def reload():
+        calls.append(True)
+        async with asyncio.timeout(10):
+            try:
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(fetch())
+            except ExceptionGroup:
+                await asyncio.sleep(60)
+
+    async with gossip.Node("a", topics=True) as node, node.topic("news", on_gap=reload) as news:
+        news.publish(b"old")
+        news.publish(b"new")
+        await asyncio.sleep(pause)
+        news.publish(b"newer")
+        await asyncio.sleep(20)
+        assert len(calls) == 2
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_closing_node_cancels_on_gap_and_does_not_call_it_again(world, monkeypatch):
+    monkeypatch.setattr(limits, "READER_BYTES", 0)
+    calls = []
+
+    async def reload():
+        calls.append(asyncio.current_task())
+        await asyncio.Event().wait()
+
+    async with gossip.Node("a", topics=True) as node, node.topic("news", on_gap=reload) as news:
+        for _ in range(3):
+            news.publish(b"new")
+            await asyncio.sleep(1)
+        await node.close()
+        await asyncio.sleep(1)
+        assert [task.cancelled() for task in calls] == [True]
+
+
 @pytest.mark.parametrize("size", [1, MIB])
 @gossip.sim.test(seeds=1)
 async def test_what_was_drained_arrives_although_the_process_ends_at_once(world, size):

@@ -24,16 +24,21 @@ class MeshSSLContext(ssl.SSLContext):
     """An SSL context for one service. Ignores all settings except the ALPN protocols."""
 
     endpoint: ServiceEndpoint
-    target: ServiceName | None
+    _name: str | None
     _alpn: tuple[str, ...]
 
-    def __new__(cls, endpoint: ServiceEndpoint, target: ServiceName | None) -> Self:
-        """target: the service that the server must be; None for a server context."""
-        protocol = ssl.PROTOCOL_TLS_CLIENT if target else ssl.PROTOCOL_TLS_SERVER
+    def __new__(cls, endpoint: ServiceEndpoint, name: str | None) -> Self:
+        """name: the service that the server must be; None for a server context."""
+        protocol = ssl.PROTOCOL_TLS_CLIENT if name else ssl.PROTOCOL_TLS_SERVER
         context = super().__new__(cls, protocol)
         context.verify_mode = ssl.CERT_REQUIRED  # fails closed if a library bypasses the overrides
-        context.endpoint, context.target, context._alpn = endpoint, target, ()
+        context.endpoint, context._name, context._alpn = endpoint, name, ()
         return context
+
+    @property
+    def target(self) -> ServiceName | None:
+        """Resolved at each use, because the datacenter changes when the first agent joins."""
+        return None if self._name is None else self.endpoint.target(self._name)
 
     def set_alpn_protocols(self, alpn_protocols: Iterable[str]) -> None:
         self._alpn = tuple(alpn_protocols)
@@ -41,10 +46,11 @@ class MeshSSLContext(ssl.SSLContext):
     def _current_context(self) -> tuple[ssl.SSLContext, dict[str, Any]]:
         try:
             identity = self.endpoint.require_identity()
+            target = self.target
         except StateError as error:
             raise ssl.SSLError(ssl.SSL_ERROR_SSL, str(error)) from None
-        is_server = self.target is None
-        side = {"server_side": is_server, "server_hostname": self.target and self.target.host}
+        is_server = target is None
+        side = {"server_side": is_server, "server_hostname": target and target.host}
         return identity.context(server=is_server, alpn=self._alpn, kind=_VerifyingSSLContext), side
 
     def wrap_bio(
@@ -98,16 +104,13 @@ class _VerifyingMixin:
     def do_handshake(self, *args: Any, **options: Any) -> None:
         super().do_handshake(*args, **options)  # type: ignore[misc]
         certificate = self.getpeercert()  # type: ignore[attr-defined]
-        endpoint, target, peer = (
-            self.mesh_context.endpoint,
-            self.mesh_context.target,
-            peer_service(certificate),
-        )
+        endpoint = self.mesh_context.endpoint
+        peer = peer_service(certificate)
         if peer is None:
             raise verification_error("the other side is not a service")
         try:
             local, rules = endpoint.require_identity().name, endpoint.authorizer.rules
-            if target is None:
+            if (target := self.mesh_context.target) is None:
                 endpoint.authorizer.authorize(peer, local)
                 self._allowed = rules, peer, local
             else:

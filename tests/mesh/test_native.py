@@ -389,6 +389,18 @@ async def test_a_context_outlives_the_key_that_it_began_with(monkeypatch) -> Non
         assert await got(url, context) == "hello web"
 
 
+async def test_a_context_follows_the_datacenter_of_an_agent_that_joins_later() -> None:
+    async with meshes("web", "db") as (web, db), site(db) as url:
+        local, named = web.client_context("db"), web.client_context("db.dc1")
+        assert await got(url, local) == await got(url, named) == "hello web"
+        async with agent("a", db.services, datacenter="london"):
+            for mesh in web, db:
+                await until(lambda m=mesh: m._endpoint.identity.name.datacenter == "london")
+            assert await got(url, local) == "hello web"
+            with pytest.raises(aiohttp.ClientError, match=r"for db\.dc1, got one for db\.london"):
+                await got(url, named)
+
+
 @pytest.mark.parametrize("at_once", [True, False])
 async def test_sockets_are_checked_also_where_nobody_asks_for_the_handshake(at_once: bool) -> None:
     def serve(listener: ssl.SSLSocket) -> str:

@@ -373,3 +373,13 @@ async def test_a_start_that_is_cancelled_closes_the_file_when_it_has_been_read(
         await starting
     assert closed_early == [False]
     assert closed.is_set()
+
+
+async def test_sqlites_name_for_memory_keeps_no_records(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    for _ in range(2):
+        async with serf_node("a", state=True, state_path=":memory:") as node:
+            assert not node.state.shared
+            node.state.shared["k"] = b"1"

@@ -181,6 +181,30 @@ async def test_a_late_call_removes_no_initial_entry_of_the_next_run(world, pause
     await run_alone(world, cleans_up_slowly, program)
 
 
+@pytest.mark.parametrize("pause", [0, 10])
+@gossip.sim.test(seeds=1)
+async def test_a_late_call_lets_the_program_reset_the_entries_of_other_keys(world, pause):
+    idle, ended, late = KEYS[:3]
+
+    async def ends_late_for_one_key(views, page):
+        await (cleans_up_slowly if page == late else returns)(views, page)
+
+    async def program(app, worker, node):
+        async with app.run(node):
+            await count(worker, [idle, ended, late])
+            calls = [worker.wait.at_owner(key) for key in (ended, late)]
+            calls = asyncio.gather(*calls, return_exceptions=True)
+            await asyncio.sleep(1)
+        await asyncio.sleep(1)
+        worker.views[idle] = worker.views[ended] = 1  # the same object as before the stop
+        await asyncio.sleep(pause)
+        async with gossip.Node("other", label="other", store=URL) as other, app.run(other):
+            assert await count(worker, [idle, ended, late]) == [2, 2, 1]
+        await calls
+
+    await run_alone(world, ends_late_for_one_key, program)
+
+
 @gossip.sim.test(seeds=1)
 async def test_the_unsaved_change_of_a_cancelled_call_is_no_initial_entry_of_the_next_run(world):
     async def assigns_in_its_finally(views, page):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import select
 import socket
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -217,6 +218,23 @@ async def test_a_write_goes_to_the_next_gateway_if_its_connection_is_refused() -
             way._last["dc2"] = "a"
             response = await way.forward("dc2", RemoteRequest(URL("/v1/kv/x?dc=dc2"), "PUT"))
         assert (response.body, mock.asked.qsize()) == (b"5", 1)
+
+
+async def test_a_write_goes_to_the_next_gateway_if_its_own_stops_before_reading_it() -> None:
+    mock = Mock("5")
+    async with node("a") as a, node("g", a) as g, mock.of(g), AsyncExitStack() as stack:
+        way = stack.push_async_exit(LanForwarder(a, "dc1"))
+        with socket.create_server(("127.0.0.1", 0)) as stopping:
+            stopping.setblocking(False)
+            a.state[GATEWAY] = str(stopping.getsockname()[1]).encode()
+            await waiting.until(lambda: len(a.state.find(GATEWAY)) == 2)
+            way._last["dc2"] = "a"
+            request = RemoteRequest(URL("/v1/kv/x?dc=dc2"), "PUT")
+            asked = asyncio.create_task(way.forward("dc2", request))
+            accepted, _ = await asyncio.get_running_loop().sock_accept(stopping)
+        with accepted:
+            await waiting.until(lambda: select.select([accepted], [], [], 0)[0])
+        assert ((await asked).body, mock.asked.qsize()) == (b"5", 1)
 
 
 async def test_without_a_key_a_gateway_has_the_guard_of_http() -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 import pytest
 
 from gossip.agent.config.merge_sources import load_settings
@@ -46,10 +48,23 @@ async def test_a_reload_adds_all_keys_of_an_edited_file_and_removes_none(tmp_pat
             assert (a.node.keyring.keys, "still works" in caplog.text) == ((POOL, NEXT), warns)
 
 
-@pytest.mark.parametrize("initial", [{"key": ""}, {"key_file": "deleted.key"}])
+@pytest.mark.parametrize(
+    "initial", [{"key": ""}, {"key_file": "deleted.key"}, {"key_file": "~deleted-user/key"}]
+)
 async def test_a_keyring_file_needs_no_initial_key(tmp_path, caplog, initial):
     async with RestartableAgent(tmp_path, keyring_file=secret(tmp_path, "ring", POOL), **initial):
         assert "key is ignored" not in caplog.text
+
+
+async def test_a_start_with_a_keyring_file_does_not_read_a_pipe_for_the_initial_key(tmp_path):
+    """A pipe whose writer has delivered the key at the first start would block each later start."""
+    reading, writing = os.pipe()
+    os.write(writing, b"unread")
+    os.close(writing)
+    ring = secret(tmp_path, "ring", POOL)
+    with os.fdopen(reading, "rb") as pipe:
+        async with RestartableAgent(tmp_path, keyring_file=ring, key_file=f"/dev/fd/{reading}"):
+            assert pipe.read() == b"unread"
 
 
 @pytest.mark.parametrize("content", [None, "", "full"])

@@ -3,7 +3,7 @@
 import pytest
 
 from gossip.catalog import TTL
-from tests.agent.catalog_agent import catalog_agent
+from tests.agent.catalog_agent import catalog_agent, statuses
 
 pytestmark = pytest.mark.sockets(runs=1)
 
@@ -44,6 +44,14 @@ async def test_unchanged_files_do_not_undo_changes_by_hand(tmp_path):
         await a.catalog.remove_check("c")
         await a.reload(DB, WEB | INNER)
         assert owners(a) == {}
+
+
+@pytest.mark.parametrize(("owner", "status"), [("db", "critical"), ("web", "passing")])
+async def test_a_file_takes_over_a_registered_service_and_its_check(tmp_path, owner, status):
+    async with catalog_agent(tmp_path) as a:
+        await a.catalog.register("web", check=TTL(3600, id="c", status="passing"))
+        await a.reload(DB, WEB, checks=[CHECK | {"service_id": owner}])
+        assert (owners(a), statuses(a)) == ({"c": owner}, {"c": status})
 
 
 async def test_a_registration_that_takes_over_a_check_of_a_file_is_saved_with_it(tmp_path):

@@ -18,6 +18,7 @@ from gossip._io.tcp_state import reset_on_close
 from gossip._native.tcp import HAS_POLLER
 from tests.support.nodes import node, serf_node
 from tests.support.stream_fuzz import PING, read_all
+from tests.support.tcp_packets import block_tcp_data
 from tests.support.waiting import until
 
 from .helpers import connections_of
@@ -115,6 +116,19 @@ async def test_a_reliable_message_fails_if_its_stream_is_beyond_the_limit(transp
         await until(lambda: not connections_of(a))
         await b.send("a", b"accepted", reliable=True)
         assert (await messages.get()).payload == b"accepted"
+
+
+async def test_a_join_that_a_proxy_closes_before_the_first_byte_keeps_its_advice():
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        proxy.setblocking(False)
+        block_tcp_data(proxy)
+        async with node("a") as a:
+            join = asyncio.create_task(a.join("{}:{}".format(*proxy.getsockname())))
+            accepted, _ = await asyncio.get_running_loop().sock_accept(proxy)
+            with accepted:
+                accepted.shutdown(socket.SHUT_WR)
+                with pytest.raises(gossip.JoinError, match="behind a sidecar"):
+                    await join
 
 
 async def test_without_descriptors_a_dial_fails_and_accepting_resumes_later(monkeypatch, caplog):

@@ -25,6 +25,9 @@ NOBODY = gossip.Address("127.0.0.1", 9)
 
 _SO_ATTACH_FILTER = 26
 _DROP_ALL = ctypes.create_string_buffer(struct.pack("HBBI", 0x06, 0, 0, 0))  # BPF: return 0
+_DROP_PUSHED = ctypes.create_string_buffer(  # BPF: load TCP's flags; with PSH return 0, else all
+    struct.pack("HBBI" * 4, 0x30, 0, 0, 13, 0x45, 0, 1, 0x08, 0x06, 0, 0, 0, 0x06, 0, 0, 0xFFFFFFFF)
+)
 
 
 def frame(packet, sender=NOBODY):
@@ -41,6 +44,12 @@ def block_udp(*nodes):
     program = struct.pack("HP", 1, ctypes.addressof(_DROP_ALL))
     for each in nodes:
         each._driver.sockets.udp.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, program)
+
+
+def block_tcp_data(listener):
+    """Its connections open and close, but no small write reaches them."""
+    program = struct.pack("HP", 4, ctypes.addressof(_DROP_PUSHED))
+    listener.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, program)
 
 
 async def connect(address):

@@ -1,8 +1,8 @@
 """What `gossip agent` costs beside Consul, with the same services and the same requests.
 
-`python -m bench.reports.consul_times PATH/TO/consul --write` writes the table of
-docs/internals/benchmarks.md. It takes a minute, and two processor cores that nothing else uses. To
-build Consul 1.14.11:
+`python -m bench.reports.consul_times PATH/TO/consul --write` writes the first table of "Beside
+Consul" in docs/internals/benchmarks.md. It takes a minute, and two processor cores that nothing
+else uses. To build Consul 1.14.11:
 
     go mod init peer
     go get github.com/hashicorp/consul@v1.14.11
@@ -37,7 +37,6 @@ from typing import NamedTuple
 from bench.support import lab
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/internals/benchmarks.md"
-BEGIN, END = "<!-- consul: begin -->", "<!-- consul: end -->"
 HOST = "127.0.0.1"
 FIRST_PORT = 21000
 SERVICES, INSTANCES = 50, 1000
@@ -62,8 +61,11 @@ ports {{
 class Agent:
     """A process that serves Consul's HTTP API and DNS."""
 
-    def __init__(self, consul: Path | None, number: int, seed: Agent | None = None) -> None:
-        """Ours if there is no `consul`. `number` decides the ports."""
+    def __init__(
+        self, consul: Path | None, number: int, seed: Agent | None = None, *, dev: bool = True
+    ) -> None:
+        """Ours if there is no `consul`. `number` decides the ports. With `dev`, Consul writes
+        nothing to disk, but indents its JSON."""
         self.http, self.dns, self.pool, rpc = range(
             FIRST_PORT + 4 * number, FIRST_PORT + 4 * number + 4
         )
@@ -80,14 +82,16 @@ class Agent:
             command = [
                 str(consul),
                 "agent",
-                "-dev",
+                "-dev" if dev else "-bootstrap",
                 f"-node={name}",
                 f"-bind={HOST}",
                 "-hcl",
                 settings,
             ]
-            if seed:  # only a server can run without a data folder
-                command += [f"-retry-join={HOST}:{seed.pool}", f"-data-dir={self.folder.name}"]
+            if seed:
+                command.append(f"-retry-join={HOST}:{seed.pool}")
+            if seed or not dev:  # only a server with `-dev` can run without a data folder
+                command.append(f"-data-dir={self.folder.name}")
         else:
             command = [sys.executable, "-P", "-m", "gossip", "agent", "--name", name]
             command += ["--bind", f"{HOST}:{self.pool}", "--http", f"{HOST}:{self.http}"]
@@ -281,12 +285,12 @@ def seen(agents: Sequence[Agent], count: int) -> list[float]:
 
 
 @contextmanager
-def pool(consul: Path | None, size: int, first: int) -> Iterator[list[Agent]]:
+def pool(consul: Path | None, size: int, first: int, *, dev: bool = True) -> Iterator[list[Agent]]:
     """Agents that know each other."""
     with ExitStack() as stack:
         agents: list[Agent] = []
         for number in range(first, first + size):
-            agents.append(Agent(consul, number, agents[0] if agents else None))
+            agents.append(Agent(consul, number, agents[0] if agents else None, dev=dev))
             stack.callback(agents[-1].end)
             agents[-1].wait_for_nodes(len(agents))
         for agent in agents:
@@ -336,7 +340,9 @@ class Figure(NamedTuple):
             f"{value:,.{0 if value >= 100 else 1}f} {self.unit}"
             for value in (self.theirs, self.ours)
         ]
-        return f"| {self.what} | {' | '.join(cells)} | {self.theirs / self.ours:.1f} |"
+        is_noise = self.unit == "MB" and min(self.theirs, self.ours) < 1
+        ratio = "" if is_noise else f"{self.theirs / self.ours:.1f}"
+        return f"| {self.what} | {' | '.join(cells)} | {ratio} |"
 
 
 def middle(what: str, unit: str, pairs: Iterable[tuple[float, float]]) -> Figure:
@@ -388,8 +394,9 @@ def machine() -> str:
     )
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+def report(about: str, name: str, *comparisons: Callable[[Path, int], Iterator[Figure]]) -> None:
+    """Runs the command that measures a table. name: in the comments around it on the page."""
+    parser = argparse.ArgumentParser(description=about.partition("\n")[0])
     parser.add_argument("consul", type=Path, help="the program; the top of this file builds it")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument(
@@ -400,15 +407,15 @@ def main() -> None:
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))  # both ends of waiting clients
     consul, conditions = given.consul.resolve(), machine()
-    for compare in (compare_single, compare_pools):
+    for compare in comparisons:
         for figure in compare(consul, given.rounds):
             lines.append(str(figure))
             print(figure, flush=True)
     if given.write:
-        page = PAGE.read_text()
-        body = "\n\n".join([BEGIN, conditions, "\n".join(lines), END])
-        PAGE.write_text(page[: page.index(BEGIN)] + body + page[page.index(END) + len(END) :])
+        page, begin, end = PAGE.read_text(), f"<!-- {name}: begin -->", f"<!-- {name}: end -->"
+        body = "\n\n".join([begin, conditions, "\n".join(lines), end])
+        PAGE.write_text(page[: page.index(begin)] + body + page[page.index(end) + len(end) :])
 
 
 if __name__ == "__main__":
-    main()
+    report(__doc__, "consul", compare_single, compare_pools)

@@ -1,8 +1,8 @@
-"""The short form of `bench/reports/consul_times.py`: our agent answers all its requests."""
+"""The short forms of the reports beside Consul: our agent answers all their requests."""
 
 import pytest
 
-from bench.reports import consul_times
+from bench.reports import consul_changes, consul_times
 
 
 @pytest.mark.slow
@@ -14,3 +14,15 @@ def test_what_is_measured_beside_consul(monkeypatch: pytest.MonkeyPatch) -> None
         for what, cost in consul_times.COSTS.items():
             assert cost(agent, 0) > 0, what
         assert min(consul_times.wake(agent, 0)) > 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", range(len(consul_changes.SETUPS)))
+def test_what_is_measured_beside_consul_under_change(number, monkeypatch):
+    setup = consul_changes.SETUPS[number]
+    monkeypatch.setattr(consul_changes, "MEMORY_CHANGES", 1)
+    with consul_times.pool(None, 1, 1 + number) as [agent]:  # own ports, for parallel runs
+        setup.fill(agent, 5)
+        for what, measure, unit in setup.rows:
+            assert measure(agent, 5) > 0 or unit == "MB", what
+            assert f"| {what.format(setup.size)} |" in consul_times.PAGE.read_text()

@@ -115,7 +115,7 @@ class Replay:
         reply = await self._ours.get(read, "" if self._played else UNCACHED)
         result = self._normalize_ours(read.path, reply)
         watcher = self._watchers.get(read)
-        if watcher and (text := self._index_fault(read, reply.index, result)):
+        if watcher and (text := await self._index_fault(read, reply.index, result)):
             return self._difference("index", read, text)
         if text := describe_difference(result, expected):
             fresh = self._normalize_ours(read.path, await self._ours.get(read, UNCACHED))
@@ -125,13 +125,16 @@ class Replay:
             return self._difference("watch", read, describe_difference(watched, expected))
         return None
 
-    def _index_fault(self, read, index, result):
+    async def _index_fault(self, read, index, result):
         if result["status"] >= 500 or read.path.startswith("event/"):  # an event's index is a hash
             return ""
         last_index, last_result = self._last.get(read, (0, None))
         self._last[read] = index, result
         if index < last_index:
             return f"the index fell from {last_index} to {index}"
-        if index == last_index and result != last_result:
+        # The agent takes the index before it reads. So a result can have a change that arrived in
+        # between, but then the index has already moved, and a blocking query returns at once.
+        has_changed = index == last_index and result != last_result
+        if has_changed and (await self._ours.get(read, UNCACHED)).index == index:
             return f"the result changed, but its index stayed {index}"
         return ""

@@ -69,7 +69,7 @@ class Agent:
         self.http, self.dns, self.pool, rpc = range(
             FIRST_PORT + 4 * number, FIRST_PORT + 4 * number + 4
         )
-        self.folder = tempfile.TemporaryDirectory()
+        self.folder = tempfile.TemporaryDirectory(dir="/dev/shm")  # our agent needs no disk either
         name = f"node-{number}"
         if consul:
             settings = CONSUL.format(
@@ -353,7 +353,7 @@ def middle(what: str, unit: str, pairs: Iterable[tuple[float, float]]) -> Figure
 
 def compare_single(consul: Path, rounds: int) -> Iterator[Figure]:
     """One agent of each kind, with the same services and keys."""
-    with pool(consul, 1, 0) as [theirs], pool(None, 1, 1) as [ours]:
+    with pool(consul, 1, 0, dev=False) as [theirs], pool(None, 1, 1) as [ours]:
         for agent in (theirs, ours):
             fill(agent, INSTANCES)
         memory = theirs.megabytes(), ours.megabytes()

@@ -233,7 +233,8 @@ async def test_a_frozen_exception_arrives_also_through_a_nested_call(world):
 
 
 @gossip.sim.test(seeds=1)
-async def test_an_exception_arrives_although_its_text_cannot_be_made_or_encoded(world):
+async def test_an_exception_arrives_although_its_text_cannot_be_made_or_encoded(world, caplog):
+    caplog.set_level(logging.CRITICAL, "gossip")  # xdist cannot send a log with a surrogate
     pool = Pool(world, declaring(Unprintable))
     [a], [b] = await pool.add(), await pool.add(declare=declaring(()))
     assert type(await error_of(a, "unprintable")) is Unprintable

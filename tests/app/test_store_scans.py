@@ -3,6 +3,7 @@
 import asyncio
 import os
 import random
+from collections import Counter
 from functools import partial
 
 import pytest
@@ -392,3 +393,28 @@ async def test_no_entry_stays_unloaded_after_overlapping_changes(world, monkeypa
         await asyncio.gather(*ends, *(change("add", None) for _ in ending))
         await disruptions.recovery(pool)
         await all_loaded(pool, within=40)
+
+
+@gossip.sim.test(seeds=2)
+async def test_a_worker_that_was_dropped_in_a_pause_forgets_what_the_others_have_deleted(world):
+    """Nobody names a deleted key, and the worker's view can stay the same."""
+
+    def declare(app, worker):
+        counter(app, worker)
+
+        @app.function(handover=worker.views, handover_type=Counter[str])
+        async def delete(page: str) -> None:
+            del worker.views[page]
+
+        worker.delete = delete
+
+    pool = Pool(world, declare)
+    paused, other, _ = await pool.add(3)
+    await count(other, KEYS)
+    deleted, *_ = paused.views
+    world.stall(paused.host, 14)
+    await asyncio.sleep(10)
+    await on(other, other.delete.at_owner(deleted))
+    await asyncio.sleep(20)
+    assert entries(pool) == each_is(1, {*KEYS} - {deleted})
+    assert await count(other, [deleted]) == [1]

@@ -375,11 +375,15 @@ async def test_a_start_that_is_cancelled_closes_the_file_when_it_has_been_read(
     assert closed.is_set()
 
 
+@pytest.mark.parametrize("name", [":memory:", "file::memory:"])
 async def test_sqlites_name_for_memory_keeps_no_records(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     monkeypatch.chdir(tmp_path)
+    sqlite3.connect(name).close()
+    if Path(name).exists():
+        pytest.skip("this build of SQLite takes a URI for a file's name")
     for _ in range(2):
-        async with serf_node("a", state=True, state_path=":memory:") as node:
+        async with serf_node("a", state=True, state_path=name) as node:
             assert not node.state.shared
             node.state.shared["k"] = b"1"

@@ -205,6 +205,35 @@ async def test_a_late_call_lets_the_program_reset_the_entries_of_other_keys(worl
     await run_alone(world, ends_late_for_one_key, program)
 
 
+@pytest.mark.parametrize("how", ["at_owner", "at_all"])
+@pytest.mark.parametrize("pause", [0, 10])
+@gossip.sim.test(seeds=1)
+async def test_a_late_call_of_a_closed_node_lets_the_program_reset_any_entry(world, how, pause):
+    async def assigns_and_cleans_up(views, page):
+        try:
+            await forever()
+        finally:
+            if how == "at_owner":
+                views[page] = 10
+            await asyncio.sleep(5)
+
+    async def program(app, worker, node):
+        async with app.run(node):
+            await count(worker, KEYS)
+            calls = asyncio.create_task(call_each(getattr(worker.wait, how)))
+            await asyncio.sleep(1)
+        await asyncio.sleep(1)
+        await node.close()
+        assert not worker.views
+        worker.views.update(dict.fromkeys(KEYS, 1))
+        await asyncio.sleep(pause)
+        async with gossip.Node("other", label="other", store=URL) as other, app.run(other):
+            assert await count(worker, KEYS) == [2] * len(KEYS)
+        await calls
+
+    await run_alone(world, assigns_and_cleans_up, program)
+
+
 @gossip.sim.test(seeds=1)
 async def test_the_unsaved_change_of_a_cancelled_call_is_no_initial_entry_of_the_next_run(world):
     async def assigns_in_its_finally(views, page):

@@ -1,7 +1,8 @@
 """Empties a stored dict after a stop, before the next run of an app in this process uses it.
 
 A stop does not wait for the calls that it cancels. They may still use their entries, and save their
-progress. So the dict keeps its entries until the last of them ends, or until a new run starts.
+progress. So the dict keeps its entries until the last of them ends, the store closes, or a new run
+starts.
 """
 
 from __future__ import annotations

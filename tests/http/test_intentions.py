@@ -143,6 +143,7 @@ async def test_an_intention_admits_no_caller_of_another_namespace(default) -> No
         await ask(served.address, PATH.format("job", "db"), {"Action": "deny"})
         for namespace, name, allowed in (
             ("default", "web", True),
+            ("d%65fault", "web", True),
             ("team", "web", default),
             ("team", "job", False),
         ):

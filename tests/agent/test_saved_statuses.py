@@ -93,6 +93,18 @@ async def test_even_a_quick_reboot_restores_nothing(agent, tmp_path, monkeypatch
     assert await status_at_start(agent) == "critical"
 
 
+@pytest.mark.parametrize(
+    ("init_command", "status"), [("/dev/null", "critical"), ("/proc/self/cmdline", "passing")]
+)
+async def test_a_restarted_container_restores_statuses_only_if_it_is_the_agents_own(
+    agent, monkeypatch, init_command, status
+):
+    monkeypatch.setattr(persistence, "INIT_COMMAND", Path(init_command))
+    await pass_and_stop(agent)
+    monkeypatch.setattr(persistence, "_process_start_time", {1: "later"}.get)
+    assert await status_at_start(agent) == status
+
+
 async def test_neither_definition_nor_output_is_saved(agent, folder):
     async with agent(WEB | {"check": CHECK | {"notes": "s3cret"}}) as a:
         a.catalog.report("c", output="s3cret")

@@ -249,6 +249,39 @@ def test_an_async_on_gap_is_awaited_without_asyncio(wrapped, monkeypatch):
         assert gaps.get(timeout=SECONDS_MAX) == "reloaded"
 
 
+def test_the_end_of_asyncio_run_does_not_call_on_gap_again(monkeypatch):
+    monkeypatch.setattr(limits, "READER_BYTES", 0)
+    calls = []
+    started = asyncio.Event()
+    background = set()
+
+    async def reload():
+        calls.append(asyncio.current_task())
+        started.set()
+        await asyncio.Event().wait()
+
+    async def close_when_cancelled(stack):
+        async with stack:
+            try:
+                await asyncio.Event().wait()
+            finally:
+                for _ in range(10):  # a clean-up, during which the topic is still open
+                    await asyncio.sleep(0)
+
+    async def main():
+        stack = contextlib.AsyncExitStack()
+        node = await stack.enter_async_context(serf_node("a", **ON))
+        news = await stack.enter_async_context(node.topic("news", on_gap=reload))
+        background.add(asyncio.create_task(close_when_cancelled(stack)))
+        news.publish(b"old")
+        news.publish(b"new")
+        await asyncio.wait_for(started.wait(), SECONDS_MAX)
+        news.publish(b"newer")
+
+    asyncio.run(main())
+    assert [task.cancelled() for task in calls] == [True]
+
+
 def tell_of(node, to, **fields):
     claim = {"Incarnation": 1, "Node": node.name, "Port": node.address.port}
     claim |= {"Addr": socket.inet_aton(node.address.host), "Meta": b""}

@@ -94,11 +94,18 @@ async def test_even_a_quick_reboot_restores_nothing(agent, tmp_path, monkeypatch
 
 
 @pytest.mark.parametrize(
-    ("init_command", "status"), [("/dev/null", "critical"), ("/proc/self/cmdline", "passing")]
+    ("init_command", "children", "status"),
+    [
+        ("/dev/null", "7 ", "critical"),
+        ("/proc/self/cmdline", "6 7 ", "critical"),
+        ("/proc/self/cmdline", "7 ", "passing"),
+    ],
 )
 async def test_a_restarted_container_restores_statuses_only_if_it_is_the_agents_own(
-    agent, monkeypatch, init_command, status
+    agent, tmp_path, monkeypatch, init_command, children, status
 ):
+    (tmp_path / "children").write_text(children)
+    monkeypatch.setattr(persistence, "INIT_CHILDREN", tmp_path / "children")
     monkeypatch.setattr(persistence, "INIT_COMMAND", Path(init_command))
     await pass_and_stop(agent)
     monkeypatch.setattr(persistence, "_process_start_time", {1: "later"}.get)

@@ -235,6 +235,26 @@ async def test_a_late_call_of_a_closed_node_lets_the_program_reset_any_entry(wor
 
 
 @gossip.sim.test(seeds=1)
+async def test_a_change_that_a_closed_store_refuses_is_no_initial_entry_of_the_next_run(world):
+    async def assigns_late(views, page):
+        await returns_late(views, page)
+        views[page] = 10
+
+    async def program(app, worker, node):
+        async with app.run(node):
+            await count(worker, KEYS)
+            calls = asyncio.create_task(call_each(worker.wait.at_owner))
+            await asyncio.sleep(1)
+        await node.close()
+        await asyncio.sleep(10)
+        async with gossip.Node("other", label="other", store=URL) as other, app.run(other):
+            assert await count(worker, KEYS) == [1] * len(KEYS)
+        await calls
+
+    await run_alone(world, assigns_late, program)
+
+
+@gossip.sim.test(seeds=1)
 async def test_the_unsaved_change_of_a_cancelled_call_is_no_initial_entry_of_the_next_run(world):
     async def assigns_in_its_finally(views, page):
         try:

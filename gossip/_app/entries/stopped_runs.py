@@ -8,28 +8,42 @@ starts.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, MutableMapping
+from typing import Any
 
 _pending: dict[int, PendingClear] = {}
-"""By the ID of each dict that still has the entries of a stopped run."""
+"""By the ID of each dict that the cancelled calls of a stopped run still use."""
 
 
 class PendingClear:
-    """`clear` must hold a reference to `values`, so that no other dict gets its ID."""
+    """Lets a stopped run change `values` until `run`. A second call of `clear` must do nothing."""
 
-    def __init__(self, values: object, clear: Callable[[], None]) -> None:
-        self._id = id(values)
+    def __init__(self, values: MutableMapping[Any, Any], clear: Callable[[], None]) -> None:
+        self._values = values
         self._clear: Callable[[], None] | None = clear
         self._lock = threading.RLock()  # the new run may have another thread
-        _pending[self._id] = self
+        _pending[id(values)] = self
+
+    def clear_early(self) -> None:
+        """Empties the dict now. Unlike after `run`, `discard` still works."""
+        with self._lock:
+            if self._clear is not None:
+                self._clear()
+
+    def discard(self, keys: Iterable[object]) -> None:
+        """Removes entries that could not be saved, which the next run would take for defaults."""
+        with self._lock:
+            if self._clear is not None:
+                for key in keys:
+                    self._values.pop(key, None)
 
     def run(self) -> None:
-        """Returns when `clear` has run, which it does only once."""
+        """Returns when `clear` has run. The dict then belongs to the next run."""
         with self._lock:
             if (clear := self._clear) is not None:
                 self._clear = None
                 clear()
-                _pending.pop(self._id, None)
+                _pending.pop(id(self._values), None)
 
 
 def clear_if_pending(values: object) -> None:

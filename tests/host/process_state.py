@@ -62,6 +62,16 @@ record_hooks(atexit, "register", "exit-hook")
 record_hooks(threading, "_register_atexit", "exit-hook")
 record_hooks(sys, "addaudithook", "audit-hook")
 
+started_threads = set()
+
+
+def start_and_record(thread, start=threading.Thread.start):
+    start(thread)
+    started_threads.add(str(thread.native_id))
+
+
+threading.Thread.start = start_and_record
+
 
 def origin(value):
     """Where a callable is defined, whatever `functools.wraps` says."""
@@ -158,6 +168,8 @@ def signals():
 def threads():
     names = {str(each.native_id): each.name for each in threading.enumerate()}
     for task in Path("/proc/self/task").iterdir():
+        if task.name in started_threads and task.name not in names:
+            continue  # the kernel lists a thread for a moment after `join` has returned
         with suppress(OSError):
             name = names.get(task.name) or (task / "comm").read_text().strip()
             yield "thread " + re.sub(r"\d+", "N", name), "running"

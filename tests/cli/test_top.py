@@ -21,7 +21,7 @@ from textual.widgets import Static
 from gossip.cli.top import app as screen
 from gossip.cli.top.app import ResultDialog, Top
 
-from .top_screen import shows, text_of
+from .top_screen import running, shows, text_of
 
 pytestmark = pytest.mark.sockets(runs=1)
 
@@ -51,7 +51,7 @@ def test_columns_that_a_serf_agent_cannot_fill_are_left_out() -> None:
 async def test_the_pool_is_watched_and_asked_about() -> None:
     async with agents.agent() as server:
         app = Top(Rpc(str(server.address), None))
-        async with app.run_test(size=(80, 24)) as pilot:
+        async with running(app) as pilot:
             await shows(app, pilot, "head", "web-1  1 member: 1 alive")
             async with agents.node("db-1", server.node, tags={"role": "db"}):
                 await shows(app, pilot, "table", "db-1", "alive")
@@ -83,7 +83,7 @@ async def test_keys_act_from_the_first_one_on_and_services_are_shown() -> None:
         await services.register("api", tags=["v2"])
         await services.register("db", check=TTL(60))
         app = Top(Rpc(str(server.address), None))
-        async with app.run_test(size=(80, 24)) as pilot:
+        async with running(app) as pilot:
             await shows(app, pilot, "services", "api", "1/1", "v2", "0/1")
             rows = [line.split()[0] for line in text_of(app, "services").splitlines()]
             assert rows == ["SERVICE", "db", "api"]
@@ -97,7 +97,7 @@ async def test_an_agent_that_goes_is_called_again() -> None:
     async with agents.agent() as server:
         address = str(server.address)
         app = Top(Rpc(address, None))
-        async with app.run_test() as pilot:
+        async with running(app) as pilot:
             await shows(app, pilot, "head", "web-1")
             await server.close()
             await shows(app, pilot, "head", f"{address}", "trying again")

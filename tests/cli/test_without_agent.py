@@ -25,7 +25,7 @@ from tests.support.nodes import QUICK, own_loopback, serf_node
 from tests.support.signing_agents import POOL, secret
 from tests.support.waiting import until
 
-from .top_screen import shows
+from .top_screen import running, shows
 
 pytestmark = pytest.mark.sockets(runs=1)
 
@@ -149,7 +149,7 @@ async def test_top_follows_the_pool_through_a_restart(bind, monkeypatch):
     monkeypatch.setattr(screen, "REDRAW_INTERVAL", 0.05)
     monkeypatch.setattr(polling, "POLL_SECONDS", 0.05)
     app = polling.LocalTop(Rpc("", None), LocalPool((), "", skip_agents=True))
-    async with app.run_test(size=(80, 24)) as pilot:
+    async with running(app) as pilot:
         async with serf_node("old", bind=bind):
             await shows(app, pilot, "table", ">old")
             for key, answer in ("enter", "It is alive."), ("d", "1 paths are open"):

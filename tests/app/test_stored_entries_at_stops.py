@@ -9,6 +9,7 @@ import pytest
 
 import gossip
 import gossip.sim
+from gossip._app.entries import stopped_runs
 from tests.app.counters import KEYS as ALL_KEYS
 from tests.app.counters import URL, count, counter, each_is, stored
 from tests.app.fleet import forever
@@ -49,6 +50,11 @@ async def deletes(views, page):
 async def returns_late(views, page):
     await returns(views, page)
     await asyncio.sleep(5)
+
+
+async def assigns_late(views, page):
+    await returns_late(views, page)
+    views[page] = 10
 
 
 async def cleans_up_slowly(views, page):
@@ -236,10 +242,6 @@ async def test_a_late_call_of_a_closed_node_lets_the_program_reset_any_entry(wor
 
 @gossip.sim.test(seeds=1)
 async def test_a_change_that_a_closed_store_refuses_is_no_initial_entry_of_the_next_run(world):
-    async def assigns_late(views, page):
-        await returns_late(views, page)
-        views[page] = 10
-
     async def program(app, worker, node):
         async with app.run(node):
             await count(worker, KEYS)
@@ -252,6 +254,63 @@ async def test_a_change_that_a_closed_store_refuses_is_no_initial_entry_of_the_n
         await calls
 
     await run_alone(world, assigns_late, program)
+
+
+def add_slow_task(app, worker, seconds):
+    """Declares a task for each entry, which outlasts the stop by that many seconds."""
+
+    @app.task(keys=worker.views, cancel_again=False)
+    async def follow(page: str) -> None:
+        with suppress(asyncio.CancelledError):  # by the drain
+            await forever()
+        await returns(worker.views, page)
+        await asyncio.sleep(seconds)
+
+
+@pytest.mark.parametrize("task_seconds", [2, 8])
+@pytest.mark.parametrize("store", ["closed", "down"])
+@gossip.sim.test(seeds=1)
+async def test_a_refused_change_beside_a_late_task_is_no_initial_entry(world, store, task_seconds):
+    async def program(app, worker, node):
+        add_slow_task(app, worker, task_seconds)
+        async with app.run(node):
+            await count(worker, KEYS)
+            calls = asyncio.create_task(call_each(worker.wait.at_owner))
+            await asyncio.sleep(1)
+        if store == "closed":
+            await node.close()
+        else:
+            world.block_store(worker.host, rejects=True)
+        await asyncio.sleep(20)
+        assert not worker.views
+        assert id(worker.views) not in stopped_runs._pending
+        await calls
+
+    await run_alone(world, assigns_late, program)
+
+
+@pytest.mark.parametrize(
+    ("code", "pause"),
+    [(returns_late, 6), (cleans_up_slowly, 20)],
+    ids=["refused call, task still runs", "cancelled call, task has ended"],
+)
+@gossip.sim.test(seeds=1)
+async def test_a_late_task_lets_the_program_reset_its_entry(world, code, pause):
+    async def program(app, worker, node):
+        add_slow_task(app, worker, 8)
+        async with app.run(node):
+            await count(worker, KEYS)
+            calls = asyncio.create_task(call_each(worker.wait.at_owner))
+            await asyncio.sleep(1)
+        await node.close()
+        worker.views.update(dict.fromkeys(KEYS, 100))
+        await asyncio.sleep(pause)
+        async with gossip.Node("other", label="other", store=URL) as other, app.run(other):
+            await asyncio.sleep(5)
+            assert sorted(worker.views.items()) == each_is(100, KEYS)
+        await calls
+
+    await run_alone(world, code, program)
 
 
 @gossip.sim.test(seeds=1)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, MutableMapping
 from typing import Any
 
 _pending: dict[int, PendingClear] = {}
-"""By the ID of each dict that the cancelled calls of a stopped run still use."""
+"""By the ID of each dict that the cancelled calls or tasks of a stopped run still use."""
 
 
 class PendingClear:

@@ -1,6 +1,7 @@
 """A stop deletes no row, however and whenever the calls and tasks that it has cancelled end."""
 
 import asyncio
+import weakref
 from contextlib import suppress
 from functools import partial
 from types import SimpleNamespace
@@ -291,7 +292,7 @@ async def test_a_refused_change_beside_a_late_task_is_no_initial_entry(world, st
 
 @pytest.mark.parametrize(
     ("code", "pause"),
-    [(returns_late, 6), (cleans_up_slowly, 20)],
+    [(returns_late, 0), (cleans_up_slowly, 20)],
     ids=["refused call, task still runs", "cancelled call, task has ended"],
 )
 @gossip.sim.test(seeds=1)
@@ -304,6 +305,8 @@ async def test_a_late_task_lets_the_program_reset_its_entry(world, code, pause):
             await asyncio.sleep(1)
         await node.close()
         worker.views.update(dict.fromkeys(KEYS, 100))
+        await asyncio.sleep(6)  # the calls have ended, but not the tasks
+        assert (id(worker.views) in stopped_runs._pending) == (code is returns_late)
         await asyncio.sleep(pause)
         async with gossip.Node("other", label="other", store=URL) as other, app.run(other):
             await asyncio.sleep(5)
@@ -311,6 +314,68 @@ async def test_a_late_task_lets_the_program_reset_its_entry(world, code, pause):
         await calls
 
     await run_alone(world, code, program)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_late_task_removes_no_reset_entry_after_a_call_without_a_key(world):
+    async def program(app, worker, node):
+        add_slow_task(app, worker, 8)
+        async with app.run(node):
+            await count(worker, KEYS)
+            calls = asyncio.create_task(call_each(worker.wait.at_all))
+            await asyncio.sleep(1)
+        await asyncio.sleep(6)
+        assert stored() == each_is(10, KEYS)
+        worker.views.update(dict.fromkeys(KEYS, 100))
+        await asyncio.sleep(20)
+        assert sorted(worker.views.items()) == each_is(100, KEYS)
+        await calls
+
+    await run_alone(world, assigns_late, program)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_late_write_that_succeeds_after_a_refused_one_keeps_its_row(world):
+    key, pauses = KEYS[0], iter([2, 10, 15])
+
+    async def ends_in_turn(views, page):
+        pause = next(pauses)
+        await returns(views, page)
+        await asyncio.sleep(pause)
+        if page == key:
+            views[page] = pause
+
+    async def program(app, worker, node):
+        async with app.run(node):
+            await count(worker, [key])
+            calls = []
+            for call in (
+                worker.wait.at_owner(key),
+                worker.wait.at_owner(key),
+                worker.wait.at_all(""),
+            ):
+                calls.append(asyncio.ensure_future(call))
+                await asyncio.sleep(0.1)
+        world.block_store(worker.host, rejects=True)
+        await asyncio.sleep(5)
+        world.heal()
+        await asyncio.sleep(15)
+        await asyncio.gather(*calls, return_exceptions=True)
+        assert stored() == [(key, 10)]
+
+    await run_alone(world, ends_in_turn, program)
+
+
+def test_a_stopped_run_is_freed_when_it_has_emptied_its_dict():
+    values = {"home": 1}
+    clear = partial(values.clear)
+    reference = weakref.ref(clear)
+    pending = stopped_runs.PendingClear(values, clear)
+    del clear
+    pending.clear_early()
+    assert not values
+    assert reference() is None
+    pending.run()
 
 
 @gossip.sim.test(seeds=1)

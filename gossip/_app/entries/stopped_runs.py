@@ -16,7 +16,7 @@ _pending: dict[int, PendingClear] = {}
 
 
 class PendingClear:
-    """Lets a stopped run change `values` until `run`. A second call of `clear` must do nothing."""
+    """Lets a stopped run change `values` until `run`."""
 
     def __init__(self, values: MutableMapping[Any, Any], clear: Callable[[], None]) -> None:
         self._values = values
@@ -29,6 +29,7 @@ class PendingClear:
         with self._lock:
             if self._clear is not None:
                 self._clear()
+                self._clear = lambda: None  # frees the stopped run and its former entries
 
     def discard(self, keys: Iterable[object]) -> None:
         """Removes entries that could not be saved, which the next run would take for defaults."""

@@ -46,6 +46,7 @@ class Bare(Agent):
     """Reads nothing, and answers each request with `size` bytes."""
 
     def __init__(self, size: int) -> None:
+        self._engines = []
         self.process = subprocess.Popen(
             [sys.executable, "-c", BARE, str(size)], stdout=subprocess.PIPE
         )

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from click.testing import CliRunner
 
 import gossip
 from gossip._util.settings_schema import Seconds
@@ -334,7 +335,7 @@ def test_a_wrong_line_is_named_with_its_cause(tmp_path: Path, text: str, said: s
 
 
 @pytest.mark.parametrize("name", ["agent.toml", "agent.json"])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
 def test_files_work_as_editors_save_them(
     tmp_path: Path, name: str, encoding: str, ending: str
@@ -541,7 +542,7 @@ def test_serf_s_options_work(
     [
         *((f"--plaintext={no}", "", True) for no in ("off", "No", "n", "false", "0", "", " ")),
         *(("--json", no, True) for no in ("false", "OFF", "no", "0")),
-        *((f"--plaintext{yes}", "false", False) for yes in ("", "=yes", "=enabled")),
+        *((f"--plaintext{yes}", "false", False) for yes in ("", "=yes", "=T")),
         ("--json", "true", False),
     ],
 )
@@ -555,12 +556,13 @@ def test_only_a_yes_to_plaintext_drops_the_key_of_a_file(
 
 
 @pytest.mark.parametrize("flag", ["--coalesce", "-disable-compression"])
-@pytest.mark.parametrize(
-    ("word", "is_on", "warns"),
-    [("off", False, False), ("ON", True, False), ("3s", True, True), ("", True, True)],
-)
-def test_an_unknown_word_turns_a_flag_on_with_a_warning(
-    monkeypatch, capsys, flag, word, is_on, warns
-):
+@pytest.mark.parametrize(("word", "is_on"), [("off", False), ("ON", True), ("", False)])
+def test_a_flag_takes_a_word_for_yes_or_no(monkeypatch, flag, word, is_on):
     assert bool(parsed(monkeypatch, f"{flag}={word}").values) == is_on
-    assert ("counts as true" in capsys.readouterr().err) == warns
+
+
+@pytest.mark.parametrize("option", ["--plaintext=disabled", "--coalesce=3s"])
+def test_a_flag_with_an_unknown_word_is_refused(option):
+    done = CliRunner().invoke(command, [option])
+    assert done.exit_code == 2
+    assert f"{option.partition('=')[0]} must be true or false" in done.stderr

@@ -143,9 +143,6 @@ SERVICE_AT = 'service {{\nname = "{}"\naddress = {}\n}}\n'.format
 @pytest.mark.parametrize(
     ("name", "text", "said", "value"),
     [
-        ("a.hcl", SERVICE_AT("a", '"x"') + SERVICE_AT("b", "10.0.0.7"), "7: address: ", "0.0.7"),
-        ("a.hcl", 'service {\nname = "a"\ntags = ["${v}", v1.2]\n}', "3: tags: ", "v1.2"),
-        ("a.json", '{"server": "flase"}', "1: server is neither", "flase"),
         ("a.toml", '[tags]\nrole = "web"\nencrypt = "s3cret"', "3: encrypt is below", "s3cret"),
         ("a.toml", 'log_level = "info"\n[ tags ]\nlog_level = "loud"', "3: log_level is", "loud"),
     ],
@@ -157,9 +154,24 @@ def test_a_likely_mistake_gets_a_warning_without_its_value(validate, name, text,
 
 
 @pytest.mark.parametrize(
+    ("name", "text", "said", "value"),
+    [
+        ("a.hcl", SERVICE_AT("a", '"x"') + SERVICE_AT("b", "10.0.0.7"), "7: unexpected", "0.0.7"),
+        ("a.hcl", 'service {\nname = "a"\ntags = ["${v}", v1.2]\n}', "3: unexpected", "v1.2"),
+        ("a.hcl", SERVICE_AT("a", "null"), "3: unexpected", "null"),
+        ("a.json", '{"server": "flase"}', "1: server", "flase"),
+    ],
+)
+def test_a_value_that_would_have_to_be_guessed_is_refused(validate, name, text, said, value):
+    code, output = validate(text, name)
+    assert f"{name}, line {said}" in output
+    assert (code, value in output) == (2, False)
+
+
+@pytest.mark.parametrize(
     ("name", "text"),
     [
-        ("a.hcl", 'service {\nname = "a"\naddress = null\ntags = [prod, "${ zone }", "${a+1}"]\n}'),
+        ("a.hcl", 'service {\nname = "a"\ntags = ["prod", "${ zone }", "${a+1}"]\n}'),
         ("a.json", '{"server": " True", "log_json": 0, "tags": {"raft": "[tags]"}}'),
         ("a.toml", '[tags]\ndatacenter = "eu"\nhttp = "8080"\ntransport = "grpc"\nzone = "b"'),
         ("a.toml", '# instead of [tags]\ntags = { raft = "yes" }'),

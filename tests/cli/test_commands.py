@@ -138,7 +138,9 @@ def test_keys_are_rotated_by_file_and_fingerprint(pool: Pool, tmp_path) -> None:
     assert "removing the primary key is not allowed" in refused.stderr
     assert list(json.loads(pool.run("keys", "--format", "json").stdout)["keys"]) == [new]
     assert "neither a file nor the fingerprint" in pool.run("keys", "use", "dead beef").stderr
-    path.write_bytes(gossip.encode_key(gossip.generate_key()).encode("utf-16"))  # as Notepad does
+    path.write_bytes(
+        gossip.encode_key(gossip.generate_key()).encode("utf-8-sig")
+    )  # as Notepad does
     assert len(printed(pool.run("keys", "install", str(path)))) == 1
 
 
@@ -146,7 +148,7 @@ def test_files_that_hold_no_key_are_named(pool: Pool, tmp_path) -> None:
     path = tmp_path / "picture"
     path.write_bytes(b"\x89PNG\xff")
     refused = pool.run("keys", "install", str(path))
-    assert refused.stderr == f"Error: {path} is not text; it must hold a base64 key\n"
+    assert refused.stderr == f"Error: {path} is not UTF-8 text; it must hold a base64 key\n"
     refused = pool.run("members", "--rpc-auth-file", str(path))
     assert refused.stderr == f"Error: --rpc-auth-file: {path} is not UTF-8 text\n"
 

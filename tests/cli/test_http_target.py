@@ -57,7 +57,7 @@ def test_a_variable_that_names_another_agent_is_followed_or_warned_of(
     run, targets, command, variable
 ):
     said = run(command, **{variable: "127.0.0.9:8501"}).stderr
-    if (command, variable) == ("snapshot save FILE", "GOSSIP_HTTP_ADDR"):
+    if variable == "GOSSIP_HTTP_ADDR":
         assert (targets, said) == (["127.0.0.9:8501"], "")
     else:
         assert targets == ["127.0.0.1:8500"]

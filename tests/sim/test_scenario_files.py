@@ -29,7 +29,7 @@ def played(path: Path, data: bytes) -> str:
 
 def test_a_scenario_file_is_played_in_the_encodings_of_editors(tmp_path: Path) -> None:
     texts = [SCENARIO, SCENARIO.replace("\n", "\r\n")]
-    files = [text.encode(each) for text in texts for each in ("utf-8", "utf-8-sig", "utf-16")]
+    files = [text.encode(each) for text in texts for each in ("utf-8", "utf-8-sig")]
     outcomes = {played(tmp_path / "scenario.toml", data) for data in files}
     assert len(outcomes) == 1
     assert "agreed" in outcomes.pop()

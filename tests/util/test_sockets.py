@@ -152,7 +152,7 @@ def test_a_source_without_a_sound_key_is_named(tmp_path: Path) -> None:
     for path, text in (
         (tmp_path / "missing", "No such file"),
         (empty, "holds no key"),
-        (binary, "is not text"),
+        (binary, "is not UTF-8"),
     ):
         with pytest.raises(gossip.ConfigError, match=text) as caught:
             find_keys(gossip.Config(key_file=str(path)), {})

@@ -22,7 +22,7 @@ STEPS = [
     "lag_monitor.stop",
     "hub.close",
     "pending_calls.fail_all",
-    "_admission.close",
+    "dispatcher._admission.close",
     "layer.coalescer.close",
     "layer._asked.end_all",
     "layer.answers.close",

@@ -15,7 +15,7 @@ async def test_events_that_the_core_lost_are_told_before_a_fresh_snapshot() -> N
         events = a.events(gossip.MemberJoined)
         await next_of(events, gossip.MembersSnapshot)
         assert a._driver is not None
-        a._driver._dispatch(("lost", 7))
+        a._driver.dispatcher.dispatch(("lost", 7))
         assert await events.get(timeout=20) == gossip.EventsLost(7)
         snapshot = await events.get(timeout=20)
         assert isinstance(snapshot, gossip.MembersSnapshot)

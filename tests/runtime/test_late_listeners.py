@@ -125,7 +125,7 @@ async def test_listeners_that_begin_at_any_moment_end_with_the_live_members(sett
                     assert replay(*reader) == view(node.alive())
                 if rng.random() < 0.3:
                     rings, readers = [], []
-                    node._driver.interest.on_beat()  # the core skips events again
+                    node._driver.dispatcher.interest.on_beat()  # the core skips events again
             for reader in readers:
                 replay(*reader)
 

@@ -110,7 +110,7 @@ async def settled(pool):
     """One fault at a time: the next comes when all workers have synced with each other."""
 
     def synced(worker):
-        # By name, because the app of an earlier release has classes of its own.
+        # By name, because the app of the last release has classes of its own.
         features = {kind.__name__: it for kind, it in worker.node._apps["test"].features.items()}
         owners = features["RateLimits"]._owners
         is_idle = owners.settled and not owners.waits and owners._releases.is_done

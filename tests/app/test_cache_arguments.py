@@ -76,7 +76,7 @@ def test_calls_with_the_same_values_have_one_key_in_all_members(code):
     assert b"" not in found, "that stands for all keys"
 
 
-def test_a_first_argument_alone_is_sent_as_by_earlier_releases_and_no_other_key_is():
+def test_a_first_argument_alone_is_sent_bare_and_no_other_key_is():
     keys = Keys(optional)
     assert keys.encode(keys.of(("rum", 1), {})) == Codec(str, "").encode("rum")
     with pytest.raises(gossip.ArgumentError):

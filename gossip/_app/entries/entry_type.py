@@ -48,7 +48,7 @@ def entry_type(
         return EntryType(codec(*types), 2)
     variables = getattr(inspect.unwrap(function), "__globals__", {})
     for name, annotation, namespace in () if entries is None else _annotations(function, entries):
-        # 0.4.0 found only these annotations, and ran any other program as if it had none.
+        # Entries with any other annotation are stored in the format of `Late`.
         strict = variables.get(name) is entries and namespace.get(name) is entries
         try:
             annotation = evaluate(annotation, namespace)

@@ -32,8 +32,8 @@ _DESCRIPTION_MAX = 4096
 class Arms:
     """
     Attributes:
-        names: the name of each arm as 0.4.0 has it, such as "list" or "Annotated". Several arms may
-            have the same.
+        names: the name of each arm in a tag, such as "list" or "Annotated". Several arms may have
+            the same.
     """
 
     def __init__(self, annotations: Sequence[Any]) -> None:
@@ -54,7 +54,7 @@ class Arms:
         return {each: _indexes(self.descriptions, each) for each in self.descriptions}
 
     def named(self, name: str) -> tuple[int, ...]:
-        """The indexes of the arms that a tag of 0.4.0 may refer to."""
+        """The indexes of the arms that a tag without a description may refer to."""
         heads = [each.partition("[")[0] for each in self.descriptions]
         return _indexes(self.names, name) or _indexes(heads, name)
 

@@ -24,8 +24,8 @@ class Bank(Pool):
         worker.settings, worker.tasks = {"store": self.store}, []
         worker.balances = balances = {}
         shared = {"handover": balances, "handover_type": dict[str, int]}
-        function = app.function(**shared, raises=PermissionError, **options)
-        reader = app.function(**shared, **({"serial": False} if options.get("serial") else {}))
+        function = app.function(**shared, raises=PermissionError, **{"serial": False} | options)
+        reader = app.function(**shared, serial=False)
 
         @function
         async def deposit(key: str, seconds: float = 0.01, note: object = None) -> int:

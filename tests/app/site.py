@@ -103,7 +103,7 @@ class Site:
                     self.counts[key] = worker.rooms[key] = worker.rooms.get(key, 0) + 1
 
                 bump.__name__ = name
-                setattr(worker, name, app.function(handover=rooms, timeout=5)(bump))
+                setattr(worker, name, app.function(handover=rooms, timeout=5, serial=False)(bump))
 
     async def _exclusively(self, key, worker, seconds):
         self._check_owner(worker, key)

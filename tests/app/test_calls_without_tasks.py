@@ -52,7 +52,7 @@ def member(name, *seeds, serve=True):
     began, may_end = threading.Event(), threading.Event()
     function = app.function(timeout=SECONDS_MAX)
 
-    @app.function(timeout=SECONDS_MAX, handover=counts, handover_type=dict[str, int])
+    @app.function(timeout=SECONDS_MAX, handover=counts, handover_type=dict[str, int], serial=False)
     def count(key: str, waits: bool = False) -> int:
         if waits:
             began.set()

@@ -28,7 +28,7 @@ DECLARE = {
     "cache": lambda app, code=plain, ttl=1, **more: app.cache(ttl=ttl, **more)(code),
     "job": lambda app, code=plain, when=60, **more: app.every(when, **more)(code),
     "limit": lambda app, limit=1, per=1, **more: app.limit("logins", limit, per=per, **more),
-    "dict": lambda app, **more: app.function(**{"handover": {}} | more)(plain),
+    "dict": lambda app, **more: app.function(**{"handover": {}, "serial": False} | more)(plain),
 }
 
 

@@ -66,7 +66,9 @@ async def test_a_key_without_any_entry_is_not_reported_at_its_owner(world, store
 @with_and_without_store
 @once
 async def test_with_an_unchanged_program_a_missed_entry_is_only_logged(world, store, caplog):
-    source = shop(reads=None, below=function("hold", body="await asyncio.sleep(8)"))
+    source = shop(
+        reads=None, below=function("hold", "carts, serial=False", body="await asyncio.sleep(8)")
+    )
     deploys = await filled(world, store, source)
     [old] = deploys.workers
     held = asyncio.gather(*(on(old, old.hold.at_owner(user)) for user in USERS))

@@ -65,11 +65,11 @@ async def show(user: int) -> list[int]: return carts.get(user, Cart()).items
 
 SLOW_PUT = "items = cart.items; await asyncio.sleep(0.2); cart.items = [*items, n]"
 LOCKED = shop(
-    above="locks = {}", put=f"async with locks.setdefault(user, asyncio.Lock()): {SLOW_PUT}"
+    above="locks = {}",
+    writes="carts, serial=False",
+    put=f"async with locks.setdefault(user, asyncio.Lock()): {SLOW_PUT}",
 )
-SERIAL = shop(put=SLOW_PUT, reads="carts, serial=False").replace(
-    "(handover=carts)", "(handover=carts, serial=True)"
-)
+SERIAL = shop(put=SLOW_PUT, writes="carts, serial=True", reads="carts, serial=False")
 
 STEPS = {
     "add a field": [shop(), with_gifts(), with_gifts(put="cart.gifts.append(n)")],
@@ -176,7 +176,8 @@ async def test_without_the_first_step_the_change_loses_data_or_fails_calls(world
 
 @story_test(exactly=1)
 async def test_without_serial_the_deploy_that_removes_a_lock_loses_changes(world):
-    assert (await shipped(world, "", LOCKED, shop(put=SLOW_PUT))).faults
+    unlocked = shop(put=SLOW_PUT, writes="carts, serial=False")
+    assert (await shipped(world, "", LOCKED, unlocked)).faults
 
 
 @with_and_without_store

@@ -20,7 +20,7 @@ once = gossip.sim.test(seeds=1)
 def with_long_poll(app, worker):
     counter(app, worker)
 
-    @app.function(handover=worker.views, timeout=60)
+    @app.function(handover=worker.views, timeout=60, serial=False)
     async def wait_for(page: str, least: int) -> int:
         for _ in range(300):
             if worker.views[page] < least:
@@ -89,7 +89,7 @@ async def test_a_call_waits_while_another_has_left_the_entry_unfit_for_a_moment(
     def declare(app, worker):
         counter(app, worker)
 
-        @app.function(handover=worker.views)
+        @app.function(handover=worker.views, serial=False)
         async def change(page: str) -> None:
             worker.views[page] = None
             await asyncio.sleep(0.05)

@@ -29,7 +29,7 @@ class Room:
 def chat(app, worker, *, store=URL, make=dict, initial=()):
     worker.settings, rooms = {"store": store}, make()
     rooms.update({room: Room(["welcome"]) for room in initial})
-    function = app.function(handover=rooms, handover_type=dict[str, Room])
+    function = app.function(handover=rooms, handover_type=dict[str, Room], serial=False)
 
     @function
     async def say(room: str, seconds: float = 0) -> int:
@@ -251,7 +251,7 @@ site = Site()
 def count(site=site): return site.size
 @functools.cache
 def cached(): return len(rooms)
-@gossip.App("a").function(handover=rooms)
+@gossip.App("a").function(handover=rooms, serial=False)
 def remote(key): return rooms[key]
 """
 
@@ -297,7 +297,7 @@ async def test_a_reset_that_collides_with_another_member_raises(world, beside_ca
         chat(app, worker)
         rooms = worker.rooms
 
-        @app.function(handover=rooms, handover_type=dict[str, Room])
+        @app.function(handover=rooms, handover_type=dict[str, Room], serial=False)
         async def reset() -> None:
             rooms.update({room: Room() for room in rooms if room == "r7"})
             await asyncio.sleep(0.5)

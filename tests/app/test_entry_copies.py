@@ -16,7 +16,7 @@ def rooms(app, worker, *, clean_up=60.0, deletes=False, initial=(), size=0):
     worker.rooms = rooms = dict.fromkeys(initial, "initial")
     worker.started = {}
 
-    @app.function(handover=rooms, handover_type=dict[str, str], timeout=60)
+    @app.function(handover=rooms, handover_type=dict[str, str], timeout=60, serial=False)
     async def use(room: str, seconds: float = 0) -> str:
         found = rooms.setdefault(room, "open")
         await asyncio.sleep(seconds)

@@ -190,7 +190,7 @@ async def test_the_calls_of_tasks_for_their_own_keys_wait_for_concurrency(world,
         worker.settings = {"store": store} if store else {}
         entries = dict.fromkeys(range(6), 0)
 
-        @app.function(handover=entries, handover_type=dict[int, int], concurrency=2)
+        @app.function(handover=entries, handover_type=dict[int, int], concurrency=2, serial=False)
         async def save(key: int) -> None:
             inside.add(key)
             counts.append(len(inside))
@@ -307,7 +307,7 @@ async def test_a_worker_that_waits_for_keys_saves_only_the_entries_of_its_tasks(
         feeds(app, worker, period=10)
         worker.results = results = {}
 
-        @app.function(handover=results, timeout=100)
+        @app.function(handover=results, timeout=100, serial=False)
         async def render(key: str) -> None:
             results[key] = await asyncio.sleep(70, 1)
 

@@ -78,7 +78,9 @@ def test_after_10_seconds_the_exit_skips_only_new_work_with_a_short_timeout(
 @contextmanager
 def shop(name, **settings):
     app, carts, may_end = gossip.blocking.App("shop"), {}, threading.Event()
-    function = app.function(handover=carts, handover_type=dict[int, int], timeout=SECONDS_MAX)
+    function = app.function(
+        handover=carts, handover_type=dict[int, int], timeout=SECONDS_MAX, serial=False
+    )
 
     @function
     async def add(key: int) -> None:

@@ -12,7 +12,7 @@ from tests.app.site import block_loop, cut
 def declare(app, worker):
     worker.rooms, worker.go_on = {}, asyncio.Event()
 
-    @app.function(handover=worker.rooms, handover_type=dict[str, int], timeout=600)
+    @app.function(handover=worker.rooms, handover_type=dict[str, int], timeout=600, serial=False)
     async def enter(room: str) -> None:
         await worker.go_on.wait()
 

@@ -20,7 +20,7 @@ def declaring(**options):
     def declare(app, worker):
         worker.began, worker.entries, worker.tasks = [], {}, []
 
-        @app.function(handover=worker.entries, **options)
+        @app.function(handover=worker.entries, serial=False, **options)
         async def rest(key: int, seconds: float = 0, data: bytes = b"", size: int = 0) -> bytes:
             worker.began.append(key)
             if seconds:
@@ -231,13 +231,13 @@ async def test_a_task_that_outlives_its_call_waits_like_any_other_caller(world, 
     def declare(app, worker):
         worker.scores = scores = {}
 
-        @app.function(handover=scores)
+        @app.function(handover=scores, serial=False)
         async def open_room(room: str) -> None:
             scores[room] = 0
             worker.task = asyncio.create_task(add_later.at(through, room))
             await asyncio.sleep(0.1)
 
-        @app.function(handover=scores, concurrency=1)
+        @app.function(handover=scores, concurrency=1, serial=False)
         async def add(room: str) -> None:
             score = scores[room]
             await asyncio.sleep(0.05)

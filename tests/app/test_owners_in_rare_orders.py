@@ -20,7 +20,7 @@ from tests.app.site import KEYS, LIMIT, Site, block_loop, cut, never_at
 def declare(app, worker):
     worker.rooms = rooms = {}
 
-    @app.function(handover=rooms, timeout=30)
+    @app.function(handover=rooms, timeout=30, serial=False)
     async def bump(key: str, seconds: float) -> tuple[str, int]:
         await asyncio.sleep(seconds)
         rooms[key] = rooms.get(key, 0) + 1

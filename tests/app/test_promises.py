@@ -48,14 +48,14 @@ class History:
             finally:
                 self.inside[key].remove(worker.name)
 
-        @app.function(handover=rooms)
+        @app.function(handover=rooms, serial=False)
         async def say(key: str, id: int) -> None:
             await count(key, id)
 
         functions = [say]
         if newer:
 
-            @app.function(handover=rooms)
+            @app.function(handover=rooms, serial=False)
             async def shout(key: str, id: int) -> None:
                 await count(key, id)
 

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("gossip_isolated")]
 def make_app():
     app, counts, lock = gossip.blocking.App("counts"), {}, threading.Lock()
 
-    @app.function(handover=counts, concurrency=1, timeout=60)
+    @app.function(handover=counts, concurrency=1, timeout=60, serial=False)
     def add(key: int, depth: int) -> int:
         if depth:
             return add.at_owner(key, depth - 1)

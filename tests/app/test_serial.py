@@ -4,7 +4,7 @@ Python's."""
 import asyncio
 import itertools
 import random
-from functools import partial
+from functools import partial, wraps
 
 import pytest
 
@@ -425,6 +425,24 @@ async def test_a_store_lets_no_worker_stand_in_for_an_owner_that_lacks_the_funct
     assert all("With serial=True, rename a function in two deploys" in each for each in errors)
 
 
+@gossip.sim.test(seeds=1)
+async def test_with_failover_calls_take_turns_in_the_stand_in_and_lose_nothing(world):
+    bank = Bank(world, URL, failover=True)
+    owner, *others = await bank.add(3)
+    await asyncio.sleep(1)
+    key = key_of(owner.name, *(each.name for each in others))
+    assert await on(owner, owner.deposit.at_owner(key)) == 1
+    await asyncio.sleep(1)
+    world.block_loop(owner.host, 5)
+    began = world.now
+    calls = [on(each, each.deposit.at_owner(key, 0.1)) for each in others * 10]
+    await bank.add(serve=False)  # a change of the view must not end their waits
+    assert sorted(await asyncio.gather(*calls)) == [*range(2, 22)]
+    assert world.now - began < 4.5
+    await asyncio.sleep(5)
+    assert await on(owner, owner.deposit.at_owner(key)) == 22
+
+
 # Refusals.
 
 
@@ -440,23 +458,62 @@ async def test_calls_without_a_key_are_refused(world):
 
 @pytest.mark.parametrize("kind", [gossip.App, gossip.blocking.App])
 @pytest.mark.parametrize("order", [1, -1])
-@pytest.mark.parametrize(
-    ("other", "message"),
-    [
-        ({}, "read shares its dict with write, which has serial=True. Give read serial=True"),
-        ({"serial": False, "failover": True}, "failover=True of read .* serial=True of write"),
-    ],
-)
-def test_a_function_that_could_bypass_the_turns_of_its_dict_is_refused(kind, order, other, message):
+def test_a_function_that_could_bypass_the_turns_of_its_dict_is_refused(kind, order):
     def write(key: str) -> None: ...
-    def read(key: str) -> None: ...
+    async def read(key: str) -> None: ...
 
+    message = "read shares its dict with write, which has serial=True. Give read serial=True"
     app, shared = kind("shop"), {"handover": {}, "handover_type": dict[str, int]}
-    (first, options), (second, later) = [(write, {"serial": True}), (read, other)][::order]
+    (first, options), (second, later) = [(write, {"serial": True}), (read, {})][::order]
     app.function(**shared, **options)(first)
     with pytest.raises(gossip.ArgumentError, match=message):
         app.function(**shared, **later)(second)
     app.function()(second)  # the refusal has declared nothing
+
+
+async def awaits(key):
+    await asyncio.sleep(0)
+
+
+async def enters(key):
+    async with key:
+        pass
+
+
+async def iterates(key):
+    return [each async for each in key]
+
+
+def runs_in_a_thread(key): ...
+
+
+async def never_waits(key):
+    async def later():
+        await asyncio.sleep(0)
+
+    return later, [*(each for each in key)]
+
+
+@wraps(never_waits)
+async def decorated(key):
+    return await never_waits(key)
+
+
+@pytest.mark.parametrize("kind", [gossip.App, gossip.blocking.App])
+@pytest.mark.parametrize("code", [awaits, enters, iterates, runs_in_a_thread, decorated])
+def test_a_function_of_a_dict_that_can_be_interrupted_must_say_whether_it_is_serial(kind, code):
+    with pytest.raises(gossip.ArgumentError, match=r"Give it serial=True if .* or serial=False if"):
+        kind("shop").function(handover={})(code)
+    for options in {"handover": {}, "serial": True}, {"handover": {}, "serial": False}, {}:
+        kind("shop").function(**options)(code)
+
+
+def test_an_async_function_that_never_waits_needs_no_option():
+    class Shop:
+        async def method(self, key): ...
+
+    for code in never_waits, Shop().method:
+        gossip.App("shop").function(handover={})(code)
 
 
 @pytest.mark.parametrize(

@@ -30,7 +30,7 @@ def declaring(*, has_dict=True, **settings):
     def declare(app, worker):
         options = {"handover": {}, "handover_type": dict[str, int]} if has_dict else {}
 
-        @app.function(timeout=60, **options)
+        @app.function(timeout=60, serial=False, **options)
         async def wait(key: str, seconds: float) -> None:
             await asyncio.sleep(seconds)
 

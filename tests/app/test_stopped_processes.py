@@ -25,7 +25,7 @@ api = gossip.blocking if way.startswith("blocking") else gossip
 site, views = api.App("site"), {}
 node = api.Node("old", bind="127.0.0.1:0", seeds=[seed], handle_signals="handled" in way)
 
-@site.function(handover=views, handover_type=dict[str, int])
+@site.function(handover=views, handover_type=dict[str, int], serial=False)
 def count(page: str) -> int:
     views[page] = views.get(page, 0) + 1
     return views[page]
@@ -81,7 +81,7 @@ def pair():
     """Starts the program, gives it entries, and returns it with the node that stays."""
     site, views, started = gossip.blocking.App("site"), {}, []
 
-    @site.function(handover=views, handover_type=dict[str, int])
+    @site.function(handover=views, handover_type=dict[str, int], serial=False)
     def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]

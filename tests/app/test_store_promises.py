@@ -47,7 +47,7 @@ class Site(Pool):
         lists = {}
         worker.settings = {"store": URL} if self.has_store else {}
 
-        @app.function(handover=lists, timeout=3)
+        @app.function(handover=lists, timeout=3, serial=False)
         async def act(key: str, kind: str, number: int) -> None:
             await asyncio.sleep(random.choice([0, 0, 0.2]))
             self.calls[number].saw = apply(lists, key, kind, number)
@@ -61,17 +61,17 @@ class Site(Pool):
         async def everything() -> dict[str, list[int]]:
             return lists
 
-        @app.function(handover=lists, timeout=60)
+        @app.function(handover=lists, timeout=60, serial=False)
         async def act_late(key: str, kind: str, number: int) -> None:
             await untidy.outlast_the_drain()
             self.calls[number].saw = apply(lists, key, kind, number)
 
-        @app.function(handover=lists, timeout=60)
+        @app.function(handover=lists, timeout=60, serial=False)
         def act_in_a_thread(key: str, kind: str, number: int) -> None:
             untidy.outlast_the_drain_in_a_thread()
             self.calls[number].saw = apply(lists, key, kind, number)
 
-        @app.function(handover=lists, timeout=60)
+        @app.function(handover=lists, timeout=60, serial=False)
         async def export() -> None:
             await untidy.outlast_the_drain()
 

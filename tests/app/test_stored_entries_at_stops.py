@@ -69,7 +69,7 @@ def declare(app, worker, code):
     counter(app, worker)
     worker.settings["drain_timeout"] = 1
 
-    @app.function(handover=worker.views, timeout=100)
+    @app.function(handover=worker.views, timeout=100, serial=False)
     async def wait(page: str) -> None:
         await code(worker.views, page)
 

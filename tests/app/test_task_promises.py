@@ -153,13 +153,13 @@ class UntidyFleet(Fleet):
         super().declare(app, worker, has_task=False)
         entries = worker.entries
 
-        @app.function(handover=entries, timeout=90)
+        @app.function(handover=entries, timeout=90, serial=False)
         async def remove(key: str) -> None:
             # It does not await after this, because the task could then assign the entry again.
             if entries.pop(key, None) is not None:
                 self.deleted.add(key)
 
-        @app.function(handover=entries, timeout=90)
+        @app.function(handover=entries, timeout=90, serial=False)
         async def long_poll(key: str) -> None:
             await untidy.outlast_the_drain()
 

@@ -30,7 +30,7 @@ class Cart(BaseModel):
 carts: dict[{key}, {entry}] = {{}}
 wishes: dict[int, Cart] = {{}}
 {above}
-@app.function(handover=carts)
+@app.function(handover={writes})
 async def {add}(user: {key}, {parameters}) -> None:
     cart = carts.setdefault({find}, {new})
     {put}
@@ -58,6 +58,7 @@ _PARTS = {
     "arguments": "n",
     "put": "cart.items.append(n)",
     "show": "show",
+    "writes": "carts",
     "reads": "carts",
     "result": "list[int]",
     "get": "cart.items",

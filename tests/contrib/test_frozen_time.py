@@ -40,7 +40,7 @@ def declare(site):
     """Returns a function that uses a function, a cache and a limit, and checks their results."""
     views, takes = {}, site.limit("takes", 100, per=3600, timeout=SECONDS_MAX)
 
-    @site.function(handover=views, timeout=SECONDS_MAX)
+    @site.function(handover=views, timeout=SECONDS_MAX, serial=False)
     async def count(page: str) -> int:
         await nothing_happens(asyncio.Future(), seconds=0.001)  # the loop's timers run
         views[page] = views.get(page, 0) + 1

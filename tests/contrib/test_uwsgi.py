@@ -26,7 +26,7 @@ import gossip.blocking, gossip._app.limits
 gossip._app.limits.SUCCESSOR_SECONDS = 3600  # so a wait ends with a warning
 site, views = gossip.blocking.App("site"), {}
 
-@site.function(handover=views, timeout=100)
+@site.function(handover=views, timeout=100, serial=False)
 def count(page: str) -> int:
     views[page] = views.get(page, 0) + 1
     return views[page]
@@ -83,7 +83,7 @@ import gossip.blocking
 
 site, views = gossip.blocking.App("site"), {}
 
-@site.function(handover=views)
+@site.function(handover=views, serial=False)
 def count(page: str) -> int:
     views[page] = views.get(page, 0) + 1
     return views[page]
@@ -108,7 +108,7 @@ async def test_a_worker_hands_over_at_its_stop_although_a_request_has_raised(tmp
     transport = httpx.AsyncHTTPTransport(uds=str(tmp_path / "http"))
     site, views = gossip.App("site"), {}
 
-    @site.function(handover=views)
+    @site.function(handover=views, serial=False)
     def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]

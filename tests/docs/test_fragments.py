@@ -164,7 +164,7 @@ def test_a_framework_sends_a_message_with_the_settings_of_the_page(package, text
 
 async def test_a_report_reads_the_whole_dict(tmp_path):
     chat, rooms = gossip.App("chat"), {"r7": ["hi", "ho"]}
-    chat.function(handover=rooms)(lambda room: None)
+    chat.function(handover=rooms, serial=False)(lambda room: None)
     names = await run(block("docs/functions.md", "count_lines"), chat=chat, rooms=rooms)
     async with serf_node("web-1", store=tmp_path) as node, chat.run(node):
         assert await names["count_lines"].at_all() == {"web-1": 2}

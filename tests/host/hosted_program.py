@@ -86,7 +86,9 @@ if SEED:
 save_snapshot("imported")
 if SEED:
     site = (gossip.blocking if IS_BLOCKING else gossip).App("site")
-    function = site.function(timeout=60, handover=sizes, handover_type=dict[str, int])(size)
+    function = site.function(
+        timeout=60, handover=sizes, handover_type=dict[str, int], serial=False
+    )(size)
     cache = site.cache(ttl=60, timeout=60)(square)
     limit = site.limit("limit", 5, per=60)
 

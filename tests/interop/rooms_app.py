@@ -27,7 +27,7 @@ def asgi():
     from gossip.contrib.fastapi import lifespan
 
     chat = gossip.App("chat")
-    remote = chat.function(handover=rooms)(say)
+    remote = chat.function(handover=rooms, serial=False)(say)
 
     async def announcing(app):
         async with lifespan(gossip.Node, chat)(app):
@@ -44,7 +44,7 @@ def asgi():
 
 
 blocking_chat = gossip.blocking.App("chat")
-blocking_say = blocking_chat.function(handover=rooms)(say)
+blocking_say = blocking_chat.function(handover=rooms, serial=False)(say)
 
 
 def wsgi(environ, start_response):

@@ -114,7 +114,7 @@ def asgi():
 def wsgi():
     site = gossip.blocking.App("site")
 
-    @site.function(handover=lists, timeout=3)
+    @site.function(handover=lists, timeout=3, serial=False)
     def change(key: str, kind: str, number: int) -> list[int]:
         with lock:
             return act(key, kind, number)

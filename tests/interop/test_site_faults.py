@@ -116,7 +116,7 @@ import gossip.blocking
 site, views = gossip.blocking.App("site"), {}
 logins = site.limit("logins", 1000, per=3600)
 
-@site.function(handover=views)
+@site.function(handover=views, serial=False)
 def count(page: str) -> int:
     views[page] = views.get(page, 0) + 1
     return views[page]

@@ -32,7 +32,7 @@ carts: dict[int, Cart] = {{}}
 def sell(name: str) -> int:  # by this, `Shop` finds the workers
     return os.getpid()
 
-@site.function(handover=carts, timeout=300)
+@site.function(handover=carts, timeout=300, serial=False)
 def add(user: int, number: int) -> list[int]:
     cart = carts.setdefault(user, Cart())
     cart.{written}.append(number)

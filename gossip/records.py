@@ -30,7 +30,7 @@ class Record(Jsonable):
     index: int = field(default=0, compare=False)
 
 
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
+@dataclass(frozen=True, slots=True)
 class RecordsSnapshot(EventBase):
     """All watched records, in the order of their last changes.
 
@@ -42,14 +42,14 @@ class RecordsSnapshot(EventBase):
     index: int
 
 
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
+@dataclass(frozen=True, slots=True)
 class RecordChanged(EventBase):
     """A record is new, has a new value, or its owner failed or is back."""
 
     record: Record
 
 
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
+@dataclass(frozen=True, slots=True)
 class RecordDeleted(EventBase):
     """A record is gone: its owner deleted it, left the pool, or was reaped."""
 

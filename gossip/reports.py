@@ -7,14 +7,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from gossip._util.jsonable import Jsonable
-from gossip._util.pickle_compat import added_fields
 from gossip._util.text import printable
-from gossip._util.value import Value
 from gossip.members import Address
 
 
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
-class Contact(Jsonable, Value):
+@dataclass(frozen=True, slots=True)
+class Contact(Jsonable):
     """The outcome for one address of a seed.
 
     Attributes:
@@ -38,8 +36,8 @@ class Contact(Jsonable, Value):
         return f"{self.address}: {self.error or 'reached'}"
 
 
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
-class SeedReport(Jsonable, Value):
+@dataclass(frozen=True, slots=True)
+class SeedReport(Jsonable):
     """The outcome for one seed.
 
     Attributes:
@@ -59,8 +57,8 @@ class SeedReport(Jsonable, Value):
         return text if text.startswith(f"{self.seed}: ") else f"{self.seed}: {text}"
 
 
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
-class JoinReport(Jsonable, Value):
+@dataclass(frozen=True, slots=True)
+class JoinReport(Jsonable):
     """The outcome of a join. `str()` gives one line for each seed."""
 
     seeds: tuple[SeedReport, ...]
@@ -83,8 +81,8 @@ class JoinReport(Jsonable, Value):
         return "\n".join(f"  {seed}" for seed in self.seeds) or "  no seeds were given"
 
 
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
-class QueryAck(Jsonable, Value):
+@dataclass(frozen=True, slots=True)
+class QueryAck(Jsonable):
     """A member's acknowledgment of a query that was sent with `ack=True`."""
 
     node: str
@@ -95,8 +93,8 @@ class QueryAck(Jsonable, Value):
         return self.node
 
 
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
-class QueryResponse(Jsonable, Value):
+@dataclass(frozen=True, slots=True)
+class QueryResponse(Jsonable):
     """A member's response to a query."""
 
     node: str
@@ -108,8 +106,8 @@ class QueryResponse(Jsonable, Value):
         return self.node
 
 
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
-class KeyReport(Jsonable, Value):
+@dataclass(frozen=True, slots=True)
+class KeyReport(Jsonable):
     """The outcome of a `node.keys` operation, member by member.
 
     Attributes:
@@ -144,9 +142,8 @@ class KeyReport(Jsonable, Value):
         return "\n".join([first, *lines])
 
 
-@added_fields({2: "events driver", 4: "apps", 7: "services"})
-@dataclass(frozen=True, slots=True, eq=False, repr=False)
-class Stats(Jsonable, Value):
+@dataclass(frozen=True, slots=True)
+class Stats(Jsonable):
     """A node's counters since its start, and some gauges.
 
     Attributes:

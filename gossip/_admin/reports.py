@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Any
 
 from gossip._util.jsonable import Jsonable, to_jsonable
-from gossip._util.pickle_compat import added_fields
 from gossip.evidence import Fact, Problem
 from gossip.members import UP, Address, Member
 
@@ -78,7 +77,6 @@ class Path(Jsonable):
     source: str = ""
 
 
-@added_fields({10: "raft"})
 @dataclass(frozen=True, slots=True)
 class Checkup(Jsonable):
     """An agent's diagnosis of its node and of its connectivity.

@@ -6,8 +6,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-# Pickles of release 0.2 look for these classes here.
-from gossip._admin.reports import Checkup, Path, PoolMember, Why  # noqa: F401
 from gossip._util.jsonable import Jsonable
 from gossip._util.text import printable
 from gossip.errors import GossipError, RequestError

@@ -39,7 +39,6 @@ def test_the_import_alone_loads_the_core_and_nothing_else() -> None:
     assert ours == {
         "gossip",
         "gossip._core",
-        "gossip._moved",
         "gossip._host",
         "gossip._host.interpreter_exit",
     }

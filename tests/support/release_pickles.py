@@ -1,8 +1,8 @@
-"""Prints pickles of the public classes of the imported gossip, for `test_old_pickles.py`.
+"""Prints pickles of the public classes of the imported gossip, for `test_pickles.py`.
 
 After a release, with its build in SITE:
 
-    PYTHONPATH=SITE python -P tests/support/release_pickles.py > tests/vectors/pickles/VERSION.json
+    PYTHONPATH=SITE python -P tests/support/release_pickles.py > tests/vectors/pickles.json
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import importlib
-import importlib.util
 import json
 import pickle
 from base64 import b64encode
@@ -18,12 +17,13 @@ from collections.abc import Iterator
 from typing import Any
 
 import gossip
+import gossip.catalog
 
 PACKAGES = "gossip", "gossip.catalog", "gossip.consensus", "gossip.mesh", "gossip.rpc"
 
 
 def public_dataclasses() -> Iterator[tuple[str, Any]]:
-    for package in filter(importlib.util.find_spec, PACKAGES):
+    for package in PACKAGES:
         module = importlib.import_module(package)
         for name in module.__all__:
             value = getattr(module, name)
@@ -41,12 +41,9 @@ def labelled(cls: Any) -> Any:
 
 async def of_a_running_node() -> list[object]:
     """Values as programs get them, with the addresses, enums and bytes that are inside."""
-    if importlib.util.find_spec("gossip.catalog") is None:  # 0.1 could not pickle a node's members
-        member = gossip.Member("web-1", gossip.Address("127.0.0.1", 1), tags={"role": "web"})
-        return [member, gossip.MemberJoined(member)]
     async with (
         gossip.Node("web-1", bind="127.0.0.1:0", tags={"role": "web"}, state=True) as node,
-        importlib.import_module("gossip.catalog").Services(node) as services,
+        gossip.catalog.Services(node) as services,
     ):
         await services.register("web", port=80)
         [member] = node.members()

@@ -35,7 +35,7 @@ def connect(location: str, create: bool, client: str = "") -> SqlEngine:
     try:
         from gossip._store.postgres import PostgreSQL
     except ImportError:
-        raise StoreError(f"it needs psycopg: {install_hint('psycopg[binary]')}") from None
+        raise StoreError(f"it needs psycopg: {install_hint('postgres')}") from None
     return PostgreSQL(location, create, client)
 
 

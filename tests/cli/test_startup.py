@@ -50,7 +50,7 @@ def test_without_textual_top_says_what_to_install(monkeypatch: pytest.MonkeyPatc
     monkeypatch.delitem(sys.modules, "gossip.cli.top.app", raising=False)
     monkeypatch.setitem(sys.modules, "textual", None)
     done = CliRunner().invoke(main, ["top"])
-    said = f"Error: gossip top needs textual: {install_hint('textual')}\n"
+    said = f"Error: gossip top needs textual: {install_hint('top')}\n"
     assert (done.exit_code, done.stderr) == (1, said)
 
 

@@ -105,7 +105,7 @@ async def test_a_prefix_without_a_name_is_explained(serving):
 async def test_a_missing_dnspython_is_named(monkeypatch):
     monkeypatch.setitem(sys.modules, "dns.resolver", None)
     async with node("a") as a:
-        with pytest.raises(gossip.JoinError, match=r"SRV records need dnspython: .* dnspython"):
+        with pytest.raises(gossip.JoinError, match=r"SRV records need dnspython: .*\[srv\]"):
             await a.join(SEED)
 
 

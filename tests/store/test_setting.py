@@ -95,7 +95,7 @@ async def test_a_word_that_looks_like_a_switch_is_a_folder_with_a_warning_at_eac
 
 async def test_a_missing_psycopg_is_named(monkeypatch):
     monkeypatch.setitem(sys.modules, "gossip._store.postgres", None)
-    with pytest.raises(gossip.ConfigError, match="pip install 'psycopg"):
+    with pytest.raises(gossip.ConfigError, match=r"gossip-core\[postgres\]"):
         await serf_node("a", store="postgresql://127.0.0.1/site").start()
 
 

@@ -49,7 +49,7 @@ class MetricsComponent(ServerComponent[Server]):
 
             return Server(make_wsgi_app(_registry(self.context)), address)
         except ImportError:
-            text = f"needs prometheus-client: {install_hint('prometheus-client')}"
+            text = f"needs prometheus-client: {install_hint('prometheus')}"
             raise gossip.ConfigError({"metrics_addr": text}) from None
 
     @property

@@ -28,7 +28,7 @@ def command(rpc: _options.Rpc, key_file: str | None, label: str) -> None:
     except ModuleNotFoundError as error:
         if error.name != "textual":
             raise
-        text = f"gossip top needs textual: {install_hint('textual')}"
+        text = f"gossip top needs textual: {install_hint('top')}"
         raise click.ClickException(text) from None
     if not is_interactive():
         raise click.ClickException("gossip top needs a terminal; in a script, use `gossip members`")

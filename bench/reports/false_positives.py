@@ -17,7 +17,7 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from gossip.sim.papers.lifeguard import interval
+from bench.papers.lifeguard import interval
 
 BINARY = Path(__file__).resolve().parents[2] / "tests/interop/peers/bin/lifeguard-pool"
 SEEDS = (1, 2, 3)

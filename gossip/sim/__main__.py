@@ -1,8 +1,7 @@
-"""The command `python -m gossip.sim`: swarm tests, scenario files and published experiments."""
+"""The command `python -m gossip.sim`: swarm tests and scenario files."""
 
 from __future__ import annotations
 
-import signal
 import sys
 from functools import partial
 from pathlib import Path
@@ -11,8 +10,6 @@ import click
 
 from gossip.errors import GossipError
 from gossip.sim import _parallel, scenario, swarm
-from gossip.sim.papers import PAPERS, prepare
-from gossip.sim.papers.result import Result
 
 
 @click.group()
@@ -37,77 +34,6 @@ def swarm_command(seeds: int, first: int, seconds: int, jobs: int) -> None:
     if seeds == 1:
         click.echo(f"seed {first}: {reports[0].nodes} nodes, trace {reports[0].trace}")
     click.echo(swarm.summary(reports))
-
-
-def interrupt_once(*_: object) -> None:
-    """Ends the run on the first Ctrl-C, and ignores further ones.
-
-    A second Ctrl-C would interrupt the cleanup, which saves finished results and stops the workers,
-    and would leave the processes deadlocked.
-    """
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    signal.signal(signal.SIGTERM, signal.SIG_IGN)
-    raise KeyboardInterrupt
-
-
-def replace_section(page: str, name: str, result: Result) -> str:
-    """Returns the page with the text between the markers for `name` replaced by the result."""
-    first, begin, rest = page.partition(f"<!-- {name}: begin -->\n")
-    _, end, last = rest.partition(f"<!-- {name}: end -->")
-    if not end:
-        raise click.ClickException(f"the page has no begin and end markers for {name}")
-    pictures = "".join(f"\n![{picture}](pictures/{picture}.svg)\n" for picture in result.pictures)
-    return f"{first}{begin}{result.markdown()}\n{pictures}{end}{last}"
-
-
-@main.command("paper")
-@click.argument("names", type=click.Choice(list(PAPERS)), nargs=-1, required=True)
-@click.option("--quick", is_flag=True, help="The short form, as CI runs it.")
-@click.option("--jobs", default=1, help="Processes.")
-@click.option(
-    "--runs",
-    type=click.IntRange(min=1),
-    help="Lifeguard: the maximum number of runs per cell of the grid.",
-)
-@click.option(
-    "--keep",
-    type=click.Path(dir_okay=False, path_type=Path),
-    help="Lifeguard: a file that collects finished runs; runs in it are not repeated.",
-)
-@click.option("--pictures", type=click.Path(path_type=Path), help="A folder for the pictures.")
-@click.option(
-    "--page",
-    type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="A page with a marker for each experiment; the tables are written there.",
-)
-def paper_command(
-    names: tuple[str, ...],
-    quick: bool,
-    jobs: int,
-    runs: int | None,
-    keep: Path | None,
-    pictures: Path | None,
-    page: Path | None,
-) -> None:
-    """Repeats published experiments; prints their tables beside the published ones."""
-    signal.signal(signal.SIGINT, interrupt_once)
-    signal.signal(signal.SIGTERM, interrupt_once)
-    effort = _parallel.Effort(quick, jobs, runs, keep)
-    prepare(names, effort)
-    misses: list[str] = []
-    for name in names:
-        result = PAPERS[name](effort)
-        click.echo(result.markdown() + "\n")
-        misses += result.misses
-        if page is not None:
-            page.write_text(replace_section(page.read_text(), name, result))
-        if pictures is not None:
-            pictures.mkdir(parents=True, exist_ok=True)
-            for picture, drawing in result.pictures.items():
-                (pictures / f"{picture}.svg").write_text(drawing)
-    if misses:
-        click.echo("\n".join(misses), err=True)
-        sys.exit(1)
 
 
 @main.command("run")

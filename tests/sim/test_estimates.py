@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from gossip.sim.papers.compare import (
+from bench.papers.compare import (
     BY_INTERVAL,
     NO,
     YES,
@@ -18,7 +18,7 @@ from gossip.sim.papers.compare import (
     within_or_few,
     within_points,
 )
-from gossip.sim.papers.confidence_intervals import (
+from bench.papers.confidence_intervals import (
     Estimate,
     count_interval,
     percent_of_total,

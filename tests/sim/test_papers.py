@@ -15,15 +15,15 @@ from pathlib import Path
 
 import pytest
 
-from gossip.sim.__main__ import replace_section
-from gossip.sim._parallel import Effort
-from gossip.sim.papers import PAPERS, lifeguard, lifeguard_tables
-from gossip.sim.papers.compare import NO, YES
-from gossip.sim.papers.lifeguard import Outcome
-from gossip.sim.papers.lifeguard_published import TABLE_IV, TABLE_V, TABLE_VII
-from gossip.sim.papers.lifeguard_runs import Grid, Runs, Task, perform, physics
-from gossip.sim.papers.lifeguard_tables import INTERVAL_GRID, THRESHOLD_GRID, sweep_grids
-from gossip.sim.papers.result import Result, chart, percentile, ratio, table
+from bench.papers import PAPERS, lifeguard, lifeguard_tables
+from bench.papers.__main__ import replace_section
+from bench.papers.compare import NO, YES
+from bench.papers.effort import Effort
+from bench.papers.lifeguard import Outcome
+from bench.papers.lifeguard_published import TABLE_IV, TABLE_V, TABLE_VII
+from bench.papers.lifeguard_runs import Grid, Runs, Task, perform, physics
+from bench.papers.lifeguard_tables import INTERVAL_GRID, THRESHOLD_GRID, sweep_grids
+from bench.papers.result import Result, chart, percentile, ratio, table
 
 SECOND = 1_000_000_000
 
@@ -276,7 +276,7 @@ def test_tables_percentiles_and_pictures() -> None:
 
 INTERRUPTED = """
 import signal
-from gossip.sim.__main__ import PAPERS, main
+from bench.papers.__main__ import PAPERS, main
 
 def interrupted(effort):
     try:
@@ -287,7 +287,7 @@ def interrupted(effort):
         print("ended in order")
 
 PAPERS["swim"] = interrupted
-main(["paper", "swim"])
+main(["swim"])
 """
 
 

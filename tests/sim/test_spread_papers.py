@@ -10,11 +10,11 @@ from statistics import fmean
 
 import pytest
 
+from bench.papers import rapid, serf_convergence, swim, vivaldi
+from bench.papers.result import Result
+from bench.papers.serf_convergence import Case, Spread
 from gossip._core import Rng, Vivaldi
 from gossip._serf.coordinates import Coordinate
-from gossip.sim.papers import rapid, serf_convergence, swim, vivaldi
-from gossip.sim.papers.result import Result
-from gossip.sim.papers.serf_convergence import Case, Spread
 
 # --- Serf's formula -----------------------------------------------------------------------------
 

@@ -1,13 +1,13 @@
-"""Published experiments, repeated on the production core: `python -m gossip.sim paper NAME`."""
+"""Published experiments, repeated on the production core: `python -m bench.papers NAME`."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from gossip.sim._parallel import Effort
-from gossip.sim.papers import lifeguard_tables, rapid, serf_convergence, swim, vivaldi
-from gossip.sim.papers.lifeguard_tables import prepare
-from gossip.sim.papers.result import Result
+from bench.papers import lifeguard_tables, rapid, serf_convergence, swim, vivaldi
+from bench.papers.effort import Effort
+from bench.papers.lifeguard_tables import prepare
+from bench.papers.result import Result
 
 __all__ = ["PAPERS", "prepare"]
 

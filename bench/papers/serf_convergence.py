@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from math import ceil, exp, inf, log, log10, sqrt
 from statistics import fmean, median_high
 
+from bench.papers.result import Result, chart, ratio, table
 from gossip.sim import _parallel
-from gossip.sim.papers.result import Result, chart, ratio, table
 from gossip.sim.pool import AS_MEMBERLIST, MILLISECOND, SECOND, Pool, lan
 
 INTERVAL_S = 0.2

@@ -14,7 +14,7 @@ from typing import Any
 from gossip.sim.pool import AS_MEMBERLIST, MICROSECOND, MILLISECOND, SECOND, Pool, lan
 
 SCENARIO: dict[str, Any] = tomllib.loads(
-    files("gossip.sim.papers").joinpath("lifeguard.toml").read_text()
+    files("bench.papers").joinpath("lifeguard.toml").read_text()
 )
 NODES: int = SCENARIO["nodes"]
 QUIET_NS = SCENARIO["quiet_s"] * SECOND

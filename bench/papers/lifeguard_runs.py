@@ -23,9 +23,8 @@ from itertools import product
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from gossip.sim import _parallel
-from gossip.sim._parallel import Effort
-from gossip.sim.papers.lifeguard import SCENARIO, Outcome, interval, threshold
+from bench.papers.effort import Effort, map_as_completed
+from bench.papers.lifeguard import SCENARIO, Outcome, interval, threshold
 from gossip.sim.pool import AS_MEMBERLIST
 
 Settings = tuple[tuple[str, int], ...]
@@ -111,7 +110,6 @@ def physics(settings: Settings) -> str:
     """Returns a digest of everything that determines a run, except its cell and its seed."""
     numbers = {name: each for name, each in SCENARIO.items() if not isinstance(each, dict)}
     chosen = {**AS_MEMBERLIST, **dict(settings)}
-    del chosen["silence_timeout_ns"]  # always off; omitted so that older files still match
     text = json.dumps([chosen, numbers], sort_keys=True)
     return sha256(text.encode()).hexdigest()[:16]
 
@@ -202,7 +200,7 @@ class Runs:
                 self.done[task.key] = outcome
 
             missing = self.missing(grids, effort, finish)
-            for task, outcome in _parallel.map_as_completed(self.function, missing, effort.jobs):
+            for task, outcome in map_as_completed(self.function, missing, effort.jobs):
                 finish(task, outcome)
 
     def missing(

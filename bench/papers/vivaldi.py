@@ -10,10 +10,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from math import cos, hypot, log10, pi, sin, sqrt
 
+from bench.papers.result import Result, chart, percentile, table
 from gossip._core import Rng, Vivaldi
 from gossip._serf.coordinates import DIMENSIONS, Coordinate
 from gossip.sim import _parallel
-from gossip.sim.papers.result import Result, chart, percentile, table
 
 MS = 0.001
 CYCLES = 1000

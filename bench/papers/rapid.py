@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 from statistics import fmean
 
+from bench.papers.result import Result, chart, ratio, table
 from gossip.sim import _parallel
-from gossip.sim.papers.result import Result, chart, ratio, table
 from gossip.sim.pool import AS_MEMBERLIST, MILLISECOND, SECOND, Pool, lan
 
 # Published for memberlist: distinct view sizes during bootstrap, and its approximate duration.

@@ -6,9 +6,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from operator import attrgetter
 
-from gossip.sim._parallel import Effort
-from gossip.sim.papers import confidence_intervals
-from gossip.sim.papers.compare import (
+from bench.papers import confidence_intervals
+from bench.papers.compare import (
     LEGEND,
     NO,
     Comparison,
@@ -18,9 +17,10 @@ from gossip.sim.papers.compare import (
     within_or_few,
     within_points,
 )
-from gossip.sim.papers.confidence_intervals import Estimate
-from gossip.sim.papers.lifeguard import CONFIGURATIONS, Outcome, tuned
-from gossip.sim.papers.lifeguard_published import (
+from bench.papers.confidence_intervals import Estimate
+from bench.papers.effort import Effort
+from bench.papers.lifeguard import CONFIGURATIONS, Outcome, tuned
+from bench.papers.lifeguard_published import (
     FIGURE_2,
     FIGURE_2_RUNS,
     FIGURE_2_SLOW,
@@ -29,8 +29,8 @@ from gossip.sim.papers.lifeguard_published import (
     TABLE_V,
     TABLE_VII,
 )
-from gossip.sim.papers.lifeguard_runs import Grid, Runs, Task
-from gossip.sim.papers.result import Result, chart, ratio, table
+from bench.papers.lifeguard_runs import Grid, Runs, Task
+from bench.papers.result import Result, chart, ratio, table
 
 # Tolerances. RATIO_BAND applies to the ratios of Tables IV and VII, and MEDIAN_BAND and TAIL_BAND
 # to the latencies of Table V; these three are fractions of the published value. LOAD_POINTS applies

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from math import ceil, e, exp, hypot, log, log10, nan, sqrt
 from statistics import fmean, stdev
 
+from bench.papers.result import Result, chart, ratio, table
 from gossip._core import Rng
 from gossip.sim import _parallel
-from gossip.sim.papers.result import Result, chart, ratio, table
 from gossip.sim.pool import AS_MEMBERLIST, MILLISECOND, SECOND, Pool, lan
 
 PERIOD_NS = SECOND

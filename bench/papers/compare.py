@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from itertools import combinations
 from math import isinf
 
-from gossip.sim.papers.confidence_intervals import Estimate
-from gossip.sim.papers.result import cell, ratio
+from bench.papers.confidence_intervals import Estimate
+from bench.papers.result import cell, ratio
 
 # Counts below this are too noisy to compare by value.
 FEW = 100

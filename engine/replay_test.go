@@ -56,7 +56,7 @@ func TestReplayFromASnapshotIsDeterministic(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 3))
 		one, other := begin(t), begin(t)
 		for number := range uint64(80) {
-			if random.IntN(20) == 0 { // before that, an older engine leads
+			if random.IntN(20) == 0 { // before that, a term without tombstones, as in old logs
 				one.elect()
 				other.elect()
 			}

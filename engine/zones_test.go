@@ -119,16 +119,11 @@ func TestAZoneAboveTheLimitCountsAsNone(t *testing.T) {
 	}
 }
 
-func TestServersHaveZonesOnlyOnRequest(t *testing.T) {
+func TestEachMemberListsTheZonesOfAllServers(t *testing.T) {
 	zoneStory(t, "xyzx", func(c *cluster) {
 		for _, m := range c.machines {
-			ask := func(body string) []serverInfo {
-				answer, _ := m.process().app.handle(m.process().ctx, "servers", []byte(body))
-				return answer.([]serverInfo)
-			}
-			full, plain := ask(`{"zones": true}`), ask(`{}`)
-			hasZone := func(each serverInfo) bool { return each.Zone != "" }
-			c.require("no zone", len(plain) == 4 && !slices.ContainsFunc(append(plain, m.server().state().Servers...), hasZone))
+			answer, _ := m.process().app.handle(m.process().ctx, "servers", nil)
+			full := answer.([]serverInfo)
 			c.require("each zone", len(full) == 4 && !slices.ContainsFunc(full, func(each serverInfo) bool {
 				return each.Zone != c.machineNamed(each.Name).zone
 			}))

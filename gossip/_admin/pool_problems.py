@@ -62,7 +62,7 @@ async def _is_conflict_resolved(node: gossip.Node, problem: gossip.Problem) -> b
     """Whether a name conflict is resolved, because one of the two nodes is gone or renamed.
 
     The two addresses are parsed from the problem's text. They have no field of their own, because
-    older clients reject a `Problem` with an extra field.
+    the client of 0.13.0 rejects a `Problem` with an extra field.
     """
     addresses = {gossip.Address.parse(word) for word in problem.text.split() if ":" in word}
     addresses.discard(node.address)  # behind NAT a node may not reach itself

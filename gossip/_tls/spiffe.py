@@ -43,7 +43,7 @@ def datacenter_warning(datacenter: str) -> str:
     """Returns why some TLS libraries reject this datacenter's certificates, or "" if none does.
 
     The name cannot simply be sanitized: it is part of the root certificate, which must be identical
-    to the one that agents of earlier releases derive.
+    to the one that programs have stored.
     """
     if "_" not in datacenter:
         return ""

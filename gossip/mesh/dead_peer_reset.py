@@ -51,7 +51,7 @@ class PeerProbe:
         try:
             await agent.watch({"agent/connect/failed": lambda got: self.update(got.body)}, timeout)
         except AgentError as error:
-            if error.status not in (403, 501):  # an agent of 0.3 lacks the route
+            if error.status != 403:  # its token may not open this route
                 raise
 
     def update(self, failed: Iterable[str]) -> None:

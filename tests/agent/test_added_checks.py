@@ -90,7 +90,7 @@ async def test_maintenance_begins_on_a_full_disk(agent, monkeypatch, caplog):
     assert "No space left" in error
 
 
-async def test_the_files_suit_earlier_releases_in_both_directions(agent, tmp_path):
+async def test_a_file_without_the_field_added_keeps_its_maintenance(agent, tmp_path):
     async with agent() as a:
         await a.catalog.register("web")
         await a.catalog.maintain("web")
@@ -101,6 +101,3 @@ async def test_the_files_suit_earlier_releases_in_both_directions(agent, tmp_pat
     for _ in range(2):
         async with agent(WEB) as a:
             assert MAINTENANCE in statuses(a)
-    # They would take any other check for one of the node, and so of all its services.
-    document = json.loads(file.read_text())
-    assert (document["Service"], document["Checks"]) == (None, [])

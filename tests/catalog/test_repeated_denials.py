@@ -148,7 +148,7 @@ async def test_steady_renewals_do_not_delay_a_change_that_allows_more_calls(worl
 
 
 @gossip.sim.test(seeds=1)
-async def test_a_renewal_keeps_the_bytes_that_older_agents_compare(world):
+async def test_a_renewal_keeps_the_bytes_that_other_agents_compare(world):
     a, b = await pool_with_rule(world)
     [before] = b.node.state.shared.find(INTENTION)
     await by_set(a.node, None, False)

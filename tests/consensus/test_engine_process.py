@@ -207,3 +207,17 @@ def test_an_engine_exits_by_itself_beside_a_forked_child_and_under_uvloops_polic
     environment = os.environ | {"PYTHONPATH": os.path.dirname(gossip.__path__[0])}
     output = subprocess.check_output(command, env=environment, text=True, timeout=PATIENCE)
     assert output == "it ended with status 0\n"
+
+
+@pytest.mark.parametrize(("lacks", "zone"), [(', "role": "server"', ""), ("", "a")])
+def test_an_engine_without_roles_or_zones_is_refused_as_too_old(tmp_path, monkeypatch, lacks, zone):
+    program(tmp_path, monkeypatch)
+    script = tmp_path / "engine"
+    script.write_text(script.read_text().replace(lacks, ""))
+
+    async def main() -> None:
+        async with gossip.Node("a", bind="127.0.0.1:0", zone=zone) as node:
+            with pytest.raises(gossip.consensus.EngineError, match="too old: update gossip-raft"):
+                await gossip.consensus.Group(node, directory=tmp_path, expect=1).start()
+
+    asyncio.run(main())

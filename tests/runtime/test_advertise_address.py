@@ -216,7 +216,7 @@ async def hear_source(member, asked: str, source: str, **how) -> bool:
     return await advertised._check_source(gossip.Address(asked, 1), **how)
 
 
-async def test_an_older_release_that_is_asked_for_the_address_does_not_know_it() -> None:
+async def test_a_go_member_that_is_asked_for_the_address_does_not_know_it() -> None:
     async with node("a") as a:
         assert not await hear_source(a, a.address.host, "")
 

@@ -160,7 +160,7 @@ async def test_a_stalled_holder_of_the_port_does_not_fail_a_start(monkeypatch, c
 
 async def test_a_holder_that_ends_while_it_is_called_does_not_fail_a_start(monkeypatch, caplog):
     monkeypatch.setattr(limits, "LOCAL_JOIN_SECONDS", 0)  # as on a busy machine
-    monkeypatch.setattr(PortFallback, "is_registered", lambda _: False)  # as of an earlier release
+    monkeypatch.setattr(PortFallback, "is_registered", lambda _: False)  # as without Linux
     with socket.socket(type=socket.SOCK_DGRAM) as packets:
         packets.bind(PORT)
 

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.sockets
 @pytest.mark.slow
 @pytest.mark.parametrize("way", ["packet", "stream"])
 async def test_a_large_reply_just_before_the_close_arrives_whole(way, monkeypatch):
-    monkeypatch.setattr(limits, "FETCH_AT_CLOSE_SECONDS", 30)  # for a busy machine
+    monkeypatch.setattr(limits, "REPLY_AT_CLOSE_SECONDS", 30)  # for a busy machine
     monkeypatch.setattr(link_limits, "REQUEST_CONNECTIONS_MAX", 0)
     async with gossip.Node("caller", bind="127.0.0.1:0") as caller:
         async with gossip.Node("worker", bind="127.0.0.1:0") as worker:

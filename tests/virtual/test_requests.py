@@ -233,3 +233,11 @@ async def test_requests_are_refused_before_a_subscription_opens_and_after_it_clo
     assert await request == b"hi"
     events.close()
     await assert_refused()
+
+
+@pytest.mark.slow
+@gossip.sim.test(seeds=1)
+async def test_hundreds_of_members_can_ask_one_member_at_once(world):
+    called, *callers = await pool(world, 240, server, Counter(), {"state": False})
+    requests = [each.node.request(called.name, b"key 0.2") for each in callers]
+    assert set(await asyncio.gather(*requests, return_exceptions=True)) == {b"key"}

@@ -1,5 +1,4 @@
-"""A member says what it understands beyond the protocol. Go members and older releases pass that on
-in part or not at all."""
+"""A member says what it understands beyond the protocol. Go members do not pass that on."""
 
 from __future__ import annotations
 
@@ -43,7 +42,7 @@ def test_a_member_can_do_what_it_says() -> None:
         solo.swim.can(b"peer", "flying")
 
 
-@pytest.mark.parametrize("run", [0, 1001], ids=["a Go member", "an older release"])
+@pytest.mark.parametrize("run", [0, 1001], ids=["without a generation", "with one"])
 def test_who_passes_a_claim_on_without_abilities_takes_none_away(run: int) -> None:
     solo, peer = start()
     solo.hear(peer.alive(11, run=run))

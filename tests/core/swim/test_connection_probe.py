@@ -68,9 +68,9 @@ def test_a_closed_watch_is_a_crash_after_a_longer_grace_period():
     assert [event[5] for event in pool.events_of("failed")] == ["crashed"]
 
 
-@pytest.mark.parametrize("watch", ["open", "reset", "goodbye", "closed by an old release"])
+@pytest.mark.parametrize("watch", ["open", "reset", "goodbye", "closed by Go"])
 def test_a_refusing_machine_is_no_crash_without_an_unannounced_close(watch):
-    pool = Pool.make(target=OLD if "old" in watch else NEW)
+    pool = Pool.make(target=OLD if "Go" in watch else NEW)
     pool.machine_refuses()
     if watch == "reset":
         pool.fail(pool.watch, "connection reset by peer")

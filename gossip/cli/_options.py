@@ -9,6 +9,8 @@ from typing import Any, NamedTuple
 
 import click
 
+from gossip.cli._agent_address import RPC, ExpectedAgent, expected_agent
+
 
 def _warn(context: click.Context, _: click.Parameter, value: str | None) -> str | None:
     if value and not context.resilient_parsing:
@@ -31,10 +33,11 @@ seed = click.option(
 
 
 class Rpc(NamedTuple):
-    """The agent's RPC address and auth key."""
+    """The agent's RPC address and auth key, and the agent that must answer there."""
 
     address: str
     auth: str | None
+    expected: ExpectedAgent | None = None
 
 
 def rpc(command: Callable[..., Any]) -> Callable[..., Any]:
@@ -47,19 +50,12 @@ def rpc(command: Callable[..., Any]) -> Callable[..., Any]:
             from gossip.rpc import read_auth_key  # lazy: other commands do not need it
 
             auth = read_auth_key(rpc_auth_file)
-        return command(*args, rpc=Rpc(rpc_addr, auth), **given)
+        expected = expected_agent(RPC, click.get_current_context())
+        return command(*args, rpc=Rpc(rpc_addr, auth, expected), **given)
 
-    address = click.option(
-        "--rpc-addr",
-        metavar="HOST[:PORT]",
-        envvar=["GOSSIP_RPC_ADDR", "SERF_RPC_ADDR"],
-        default="127.0.0.1:7373",
-        show_default=True,
-        help="Address of the agent's RPC; or set GOSSIP_RPC_ADDR.",
-    )
     auth = click.option(
         "--rpc-auth-file",
         type=click.Path(dir_okay=False),  # click's error for a missing file would repeat a key
         help="File with the key of the agent's RPC; or set GOSSIP_RPC_AUTH.",
     )
-    return address(auth(called))
+    return RPC.option()(auth(called))

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import re
 import sys
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any, TypeVar
 
 import click
@@ -18,11 +19,29 @@ from gossip.rpc import Client, NoAgentError
 T = TypeVar("T")
 
 
+@asynccontextmanager
+async def connect(rpc: Rpc) -> AsyncIterator[Client]:
+    """Connects to the agent. Raises NoAgentError if none responds, or not the expected one."""
+    client, expected = Client(rpc.address, auth_key=rpc.auth or ""), rpc.expected
+    async with AsyncExitStack() as stack:
+        try:
+            await stack.enter_async_context(client)
+        except NoAgentError as error:
+            if expected is None:
+                raise
+            raise NoAgentError(f"{expected.advice}. Also: {error}") from None
+        if expected is not None:
+            about = (await client.stats())["agent"]
+            if mismatch := await expected.mismatch(about.get("http", "")):
+                raise NoAgentError(mismatch)
+        yield client
+
+
 def call_agent(rpc: Rpc, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
     """Connects to the agent and returns the result of `work`. Raises NoAgent if none responds."""
 
     async def connected() -> T:
-        async with Client(rpc.address, auth_key=rpc.auth or "") as client:
+        async with connect(rpc) as client:
             return await work(client)
 
     try:

@@ -16,11 +16,9 @@ from urllib.parse import quote, urlencode
 import click
 
 from gossip.agent.logs import log_to_stderr
-from gossip.cli import _http_options
+from gossip.cli import _http_client
 from gossip.cli._exec import has_terminal
-from gossip.cli._output import NoAgent
 from gossip.cli._signals import on_signal
-from gossip.mesh import AgentError
 from gossip.mesh.agent_client import AgentClient, AgentResponse
 
 _PATHS = {
@@ -39,9 +37,7 @@ _log = logging.getLogger("gossip")
 @click.argument("words", nargs=-1, metavar="[NAME] [-- HANDLER...]")
 @click.option("--tag", "tags", multiple=True, help="Only instances with this tag. Repeatable.")
 @click.option("--passing", is_flag=True, help="Only instances whose checks pass.")
-@_http_options.url
-@_http_options.token_file
-@_http_options.ca_file
+@_http_client.http
 @click.option(
     "--wait",
     type=click.FloatRange(0),
@@ -55,9 +51,7 @@ def command(
     words: tuple[str, ...],
     tags: tuple[str, ...],
     passing: bool,
-    http: str,
-    token_file: str | None,
-    ca_file: str | None,
+    agent: AgentClient,
     wait: float,
 ) -> None:
     """Run HANDLER now, and after each change of a key, the keys with a prefix, the instances of a
@@ -85,14 +79,9 @@ def command(
     path = _PATHS[kind].format(quote(name.removeprefix("/"), errors="surrogateescape"))
     if query := [("tag", tag) for tag in tags] + [("passing", "true")] * passing:
         path += f"?{urlencode(query)}"
-    agent = AgentClient(http, token_file, ca_file)
     log_to_stderr()
-    try:
+    with _http_client.requiring_agent():
         asyncio.run(_run(agent, kind, path, handler, wait))
-    except AgentError as error:
-        if error.status == 0:
-            raise NoAgent(str(error)) from None
-        raise
 
 
 async def _run(

@@ -20,7 +20,6 @@ from gossip._tls.ca import CertificateAuthority, to_pem
 from gossip._tls.service_contexts import Identity
 from gossip._tls.spiffe import ServiceName
 from gossip.catalog.intentions import Intention, _MemberStore, records_of
-from gossip.cli.snapshot import Endpoint
 from gossip.mesh.agent_client import AgentClient
 from gossip.mesh.errors import AgentError
 from gossip.rpc import Client, NoAgentError
@@ -28,6 +27,7 @@ from tests.support.catalog_nodes import node
 from tests.support.certificates import certificate
 from tests.support.mesh_pool import call, exchanged, program, proxy
 from tests.support.signing_agents import LEAF, NEXT, POOL, REGISTER, ROOTS, SERVICE, secret
+from tests.support.snapshots import command
 from tests.support.waiting import until
 from tests.support.wan_agents import LOOPBACK, patience  # noqa: F401
 
@@ -150,14 +150,17 @@ async def test_a_token_in_three_rounds(tmp_path, kind):
             assert await a.status(old) == 403, when
 
 
-async def test_our_clients_send_the_first_token_of_a_pair(tmp_path, monkeypatch):
+async def test_our_clients_send_the_first_token_of_a_pair(tmp_path):
     """In the first round, other agents do not know the second token yet."""
     async with RestartableAgent(tmp_path, http_token_file=secret(tmp_path, "full", SERVICE)) as a:
         address, pair = str(a.address("http")), secret(tmp_path, "pair", SERVICE, NEXT)
         await AgentClient(address, pair).request("agent/self")
-        await asyncio.to_thread(Endpoint(address, str(pair), None).request, "GET")
-        monkeypatch.setenv("GOSSIP_HTTP_TOKEN", pair.read_text())
-        await asyncio.to_thread(Endpoint(address, None, None).request, "GET")
+        for words in ("snapshot", "save", tmp_path / "snap"), ("intention", "list"):
+            words = *words, "--http", address
+            assert (await command(*words)).exit_code == 1
+            assert (await command(*words, "--token-file", pair)).exit_code == 0
+            variables = {"GOSSIP_HTTP_TOKEN": pair.read_text()}
+            assert (await command(*words, env=variables)).exit_code == 0
         store = _MemberStore(a.node, f"http://{address}", pair)
         [record] = records_of([DENIAL]).items()
         await asyncio.to_thread(store._write_via_agent, *record)

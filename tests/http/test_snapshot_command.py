@@ -132,9 +132,9 @@ async def test_slips_in_the_arguments_are_named_and_replace_no_file(tmp_path):
         saved = await command("snapshot", "save", file, "--http-addr", f"http://{a.address}/")
         assert saved.exit_code == 0
         assert ((await run(a, "save", pipe)).exit_code, pipe.is_fifo()) == (2, True)
-        assert (
-            f"{file} has no certificate" in (await run(a, "save", file, "--ca-file", file)).stderr
-        )
+        secure = "--http-addr", f"https://{a.address}", "--ca-file", file
+        refused = await command("snapshot", "save", file, *secure)
+        assert f"{file} has no certificate" in refused.stderr
     wrong = await command("snapshot", "restore", file, "--http-addr", "127.0.0.1:http")
     assert (wrong.exit_code, "interrupted" in wrong.stderr) == (2, False)
 

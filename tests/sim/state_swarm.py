@@ -38,12 +38,11 @@ class View:
         self.kept._access.cache = ReadCache(self.kept._access.read().version)
 
 
-def rows_of(node: SimulatedNode, owner: bytes | None) -> Iterator[RecordRow]:
-    """All that a node holds of the shared records, b"", or of those of all nodes, None: deletions
-    included."""
+def rows_of(node: SimulatedNode, shared: bool) -> Iterator[RecordRow]:
+    """All that a node holds of the shared records, or of those of all nodes: deletions included."""
     place, more = (0, 0, 0), True
     while more:
-        seen = node.state._access.read().changes(b"", owner, *place)
+        seen = node.state._access.read().changes(b"", shared, *place)
         assert seen is not None
         place, more, rows = seen
         yield from rows
@@ -171,8 +170,8 @@ class Run:
 
     def look_at_stamps(self, node: SimulatedNode, view: View) -> None:
         """No record goes back to an older version, but where its owner left and began anew."""
-        for owner in (None, b""):
-            for name, key, _, _, _, stamp in rows_of(node, owner):
+        for shared in (False, True):
+            for name, key, _, _, _, stamp in rows_of(node, shared):
                 before = view.stamps.get((name, key), b"")
                 anew = name in self.left and stamp[8:] != before[8:]
                 if stamp:  # else only the end of a record is remembered
@@ -223,7 +222,7 @@ class Run:
         """The highest that any survivor holds of each shared key, deletions included."""
         found: dict[bytes, bytes] = {}
         for node in self.nodes:
-            for row in rows_of(node, b""):
+            for row in rows_of(node, shared=True):
                 found[row[1]] = max(found.get(row[1], b""), row[5])
         return found
 

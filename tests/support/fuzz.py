@@ -309,11 +309,28 @@ class Targets:
             key, value = payload[:2], random.choice((payload, payload[:40], None))
             with contextlib.suppress(ValueError, RuntimeError):
                 records.put(key or b"k", value, random.random() < 0.3, self.now)
-        place, more = (0, 0, 0), random.random() < 0.1
-        while more and (seen := records.changes(b"", None, *place)) is not None:
-            place, more, _ = seen
+        if random.random() < 0.1:
+            self.read_prefix(records, payload[: random.randrange(3)], random.random() < 0.5)
         fault = records.fault()
         require(fault is None, f"replicated state: {fault}")
+
+    def read_prefix(self, records: Records, prefix: bytes, shared: bool) -> None:
+        """The key tree must find what a walk through the change log finds."""
+
+        def read(prefix, *cursor):
+            found, more = [], True
+            while more and (seen := records.changes(prefix, shared, *cursor)) is not None:
+                cursor, more, rows = seen
+                found += rows
+            return found
+
+        logged = [row for row in read(b"", records.forgotten, 0, 0) if row[1].startswith(prefix)]
+        stored = sorted((row for row in logged if row[5]), key=lambda row: (row[1], row[4]))
+        require(read(prefix, 0, 0, 0) == stored, "the key tree lists other records")
+        last = logged[-1][4] if logged else 0
+        require(records.changed(prefix, shared, 0) == last, "the key tree has another last change")
+        has_value = any(row[2] is not None for row in logged)
+        require(records.has_value(prefix, shared) == has_value, "the key tree misses a value")
 
     def say_on_stream(self, stream: int, payload: bytes) -> None:
         """A question of a peer, or its answer."""

@@ -106,7 +106,7 @@ class StoredRecords:
     async def _save_changes(self) -> None:
         more = True
         while more:
-            seen = self._records.changes(b"", b"", *self._cursor)
+            seen = self._records.changes(b"", True, *self._cursor)
             cursor, more, changes = seen or ((0, 0, 0), True, [])
             await self._save([each for each in changes if each[5]])
             self._cursor = cursor

@@ -1,11 +1,40 @@
 # invariants.pxi: consistency checks of the record store, for the simulator and the fuzz driver.
 
+cdef const char* keys_check_invariants(const record_t* top, const record_t** last,
+                                       uint32_t* count) noexcept nogil:
+    """Visit a subtree in order. `last` is the record that was visited before."""
+    cdef const char* fault
+    cdef record_t summary
+    cdef int side
+    if top == NULL:
+        return NULL
+    fault = keys_check_invariants(top.children[0], last, count)
+    if fault != NULL:
+        return fault
+    if last[0] != NULL and not sorts_after(
+            top, is_shared(last[0]), record_key(last[0]), last[0].index):
+        return b"the key tree is out of order"
+    for side in range(2):
+        if top.children[side] != NULL and top.children[side].rank > top.rank:
+            return b"a record in the key tree outranks its parent"
+    summary = top[0]
+    keys_summarize(&summary)
+    if summary.latest != top.latest or summary.has_value != top.has_value:
+        return b"a summary in the key tree is wrong"
+    if top.index == 0:
+        return b"the key tree has a hidden record"
+    last[0] = top
+    count[0] += 1
+    return keys_check_invariants(top.children[1], last, count)
+
+
 cdef const char* records_check_invariants(const records_t* self) noexcept nogil:
     """Describe the first inconsistency, or return NULL. Reads all records."""
     cdef uint64_t[STATE_BUCKETS] sums
     cdef uint64_t root = 0, index = 0, mark
     cdef size_t bytes = 0, unknown = 0, waiting = 0
-    cdef uint32_t count = 0, shown = 0, listed = 0, unconfirmed = 0, bucket
+    cdef uint32_t count = 0, shown = 0, listed = 0, unconfirmed = 0, in_tree = 0, bucket
+    cdef const char* fault
     cdef const entry_t* entry
     cdef const record_t* record = self.oldest
     cdef const owner_t* owner = self.unknown
@@ -52,4 +81,8 @@ cdef const char* records_check_invariants(const records_t* self) noexcept nogil:
         return b"the count of unconfirmed records is wrong"
     if listed != shown + self.gone_count or index > self.index:
         return b"the change log has other records than the map"
-    return NULL
+    record = NULL
+    fault = keys_check_invariants(self.keys, &record, &in_tree)
+    if fault == NULL and in_tree != listed:
+        return b"the key tree has other records than the change log"
+    return fault

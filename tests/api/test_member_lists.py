@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import random
+from collections import Counter
 
 import pytest
 
 import gossip
 from gossip._runtime.handles import member_lists
+from gossip._util.answering import share_work
+from tests.support.call_counts import python_calls
 from tests.support.invented_members import QUIET, alive, random_claim, receive
 from tests.support.nodes import PATIENT, serf_node
 from tests.support.waiting import until
@@ -39,6 +42,8 @@ async def test_random_changes_give_what_the_core_has(seed, monkeypatch):
                 assert node.members() == fresh(node)
             tags = rng.choice(FILTERS)
             assert node.alive(**tags) == fresh_alive(node, tags)
+            assert node.answering(**tags) == share_work(fresh_alive(node, tags))
+            assert node._lists.leaving() == [it for it in fresh(node) if it.status == "leaving"]
             statuses |= {one.status for one in fresh(node)}
         await node.close()
     assert statuses == set(gossip.Status)
@@ -88,4 +93,51 @@ async def test_a_ring_and_its_changes_equal_those_of_a_new_ring(recent, monkeypa
                 known -= {one.name for one in change.left}
                 known |= {one.name for one in change.joined}
             assert sorted(known) == names
+        await node.close()
+
+
+async def test_a_snapshot_has_the_members_that_were_converted_before():
+    async with serf_node("a", **QUIET) as node:
+        receive(node, *(alive(number, role="web") for number in range(10)))
+        members = node.members()
+        snapshot = await node.events().get()
+        assert [*map(id, snapshot.members)] == [*map(id, members)]
+        await node.close()
+
+
+@pytest.mark.parametrize("joins", [1, 2, 10])
+async def test_a_snapshot_matches_its_events_though_members_join_while_it_is_read(joins):
+    async with serf_node("a", **QUIET) as node:
+        lists, numbers = node._lists, [*range(joins)]
+
+        def read_during_a_join(read=lists.all):
+            if numbers:
+                receive(node, alive(numbers.pop()))
+            return read()
+
+        lists.all = read_during_a_join
+        events = node.events(gossip.MemberJoined)
+        assert len(numbers) == max(0, joins - 3), "it does not wait for the end of a flood"
+        receive(node, alive(99))
+        assert (await events.get()).members == tuple(fresh(node)[:-1])
+        assert (await events.get()).member.name == "m99"
+        await node.close()
+
+
+async def test_calls_with_a_small_answer_run_no_function_for_each_member():
+    async with serf_node("a", **QUIET) as node:
+        receive(node, *(alive(n, role="db" if n else "web") for n in range(500)))
+        await until(lambda: not node._driver.core.waiting, every=0)
+        ring, watch = gossip.Ring(node), node.watch_answering()
+        ring.members(), await anext(watch)
+        receive(node, alive(0, 2, role="web", zone="x"))
+        with python_calls() as called:
+            assert len(await anext(watch)) == 501
+            assert [one.name for one in await node.wait_for(1, role="web")] == ["m0"]
+            for filters in {"role": "web"}, {"tags": {"role": "w.b"}}:
+                node.query("q", **filters).close()
+            with pytest.raises(gossip.TimeoutExpired, match="1 of 2 members"):
+                await node.wait_for(2, role="web", timeout=0.001)
+            assert len(ring.replicas("key", 3)) == 3
+        assert max(Counter(called).values()) < 100
         await node.close()

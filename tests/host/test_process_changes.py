@@ -32,7 +32,6 @@ SERVERS = {
 
 # A pattern of "host stage change", and the words with which the page lists that change.
 LISTED = {
-    r"import-hook gossip\._moved\.": "`sys.meta_path`",
     r"exit-hook gossip\._host\.interpreter_exit$": "one `atexit` handler",
     r"(running|closed) exit-hook (gossip.*\.threads|weakref|concurrent\..*)$": "for the exit",
     r"(running|closed) fork-hook (gossip|concurrent)\.": "hooks for [forks]",

@@ -9,10 +9,11 @@ import threading
 from collections import Counter, defaultdict, deque
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
-from datetime import date, datetime, timedelta
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, NotRequired, TypedDict, TypeVar
-from zoneinfo import ZoneInfo
+from zoneinfo import TZPATH, ZoneInfo
 
 import pydantic
 import pytest
@@ -23,7 +24,7 @@ import gossip
 import gossip.sim
 from gossip._app.values.annotations import Late
 from gossip._app.values.arms import Arms
-from gossip._app.values.codec import Codec
+from gossip._app.values.codec import Codec, pack
 from tests.app.drawn_values import Page, exactly
 
 if TYPE_CHECKING:
@@ -420,6 +421,42 @@ async def test_a_cache_takes_a_time_in_the_repeated_hour_and_ignores_its_return_
         await tariff.drop(("a", first))
         await tariff.get(("a", first))
     assert [each[-6:] for each in loads] == ["+02:00", "+01:00", "+02:00"]
+
+
+PARIS = ZoneInfo("Europe/Paris")
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        datetime(2027, 3, 27, 9, tzinfo=PARIS),
+        *(datetime(2027, 10, 31, 2, 30, tzinfo=PARIS, fold=fold) for fold in (0, 1)),  # repeated
+        *(datetime(2027, 3, 28, 2, 30, tzinfo=PARIS, fold=fold) for fold in (0, 1)),  # skipped
+        datetime.min.replace(tzinfo=PARIS),
+        time(9, tzinfo=PARIS),
+    ],
+    ids=str,
+)
+def test_a_time_keeps_its_zone(value):
+    assert repr(copy_of(type(value), value)) == repr(value)
+
+
+def test_a_time_keeps_its_instant_if_the_rules_of_its_zone_have_changed():
+    copy = Codec(datetime, "it").decode(pack("2027-07-01 09:00:00+01:00[Europe/Paris]"))
+    assert (copy.hour, copy.tzinfo) == (10, PARIS)
+
+
+@pytest.mark.parametrize("name", [None, "local", "../x"])
+def test_a_zone_that_no_receiver_could_load_is_sent_as_its_offset(name):
+    with Path(TZPATH[0], "Europe/Paris").open("rb") as file:
+        value = datetime(2027, 3, 27, 9, tzinfo=ZoneInfo.from_file(file, name))
+    assert str(copy_of(datetime, value)) == "2027-03-27 09:00:00+01:00"
+
+
+@pytest.mark.parametrize("end", ["+01:00[Mars/Gale]", "+01:00[Europe]", "+01:00[/etc]", "[UTC]"])
+def test_a_time_with_an_unknown_zone_or_no_offset_is_refused(end):
+    with pytest.raises(gossip.WrongTypeError, match="time zone"):
+        Codec(datetime, "it").decode(pack(f"2027-03-27 09:00:00{end}"))
 
 
 class Draft(pydantic.BaseModel):

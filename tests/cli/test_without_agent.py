@@ -12,9 +12,10 @@ import pytest
 from click.testing import CliRunner
 
 import gossip
+from gossip._admin import worker_findings
 from gossip._runtime.diagnostics import records_request
 from gossip.catalog import Services
-from gossip.cli import _agentless_fallback, _worker_findings
+from gossip.cli import _agentless_fallback
 from gossip.cli._agentless_fallback import LocalPool
 from gossip.cli._options import Rpc
 from gossip.cli.main import main
@@ -212,7 +213,7 @@ async def test_a_wrong_key_of_an_earlier_run_is_a_warning_that_ends(bind, monkey
         assert doctor.exit_code == 0
         assert "WARN key" in doctor.stdout
         assert "not known" not in doctor.stdout
-        monkeypatch.setattr(_worker_findings, "RESOLVED_AFTER_SECONDS", 0)
+        monkeypatch.setattr(worker_findings, "RESOLVED_AFTER_SECONDS", 0)
         assert "WARN" not in (await run("doctor", "--key-file", str(key_file))).stdout
 
 

@@ -42,14 +42,15 @@ def reported_findings(
         for finding in _findings_of(worker.member, filter(is_news, worker.problems)):
             reporters.setdefault(finding, []).append(worker.member.name)
     found = [
-        replace(finding, text=printable(f"{listed(names)}: {finding.text}"))
+        replace(finding, text=printable(f"{listed(names)}: {finding.text}"), workers=(*names,))
         for finding, names in reporters.items()
     ]
     # Waiting keys and late jobs come last, because most other faults also cause them.
     found.sort(key=lambda each: each.code == "owner")
     shared = [
-        Finding(it.code, printable(it.text), level=_SHARED_LEVELS.get(it.code, "WARN"))
-        for it in filter(wanted, shared_problems(workers))
+        Finding(it.code, printable(it.text), level=_SHARED_LEVELS.get(it.code, "WARN"), workers=at)
+        for it, at in shared_problems(workers)
+        if wanted(it)
     ]
     return [*_clock_findings(workers), *found, *shared]
 
@@ -66,7 +67,7 @@ def _clock_findings(workers: Sequence[Worker]) -> Iterator[Finding]:
         wrong = {it: ahead for it, ahead in by_worker.items() if abs(ahead - right) >= CLOCK_WARNS}
         if wrong:
             finding = clock_finding(printable(listed(wrong)), _typical(wrong.values()) - right)
-            yield replace(finding, at=host, level="WARN")
+            yield replace(finding, at=host, level="WARN", workers=(*wrong,))
 
 
 def _typical(ahead: Collection[float]) -> float:

@@ -470,7 +470,7 @@ def test_werkzeugs_server_starts_a_node_that_was_made_before_its_import(run):
         import flask
 
         def serve_forever(server, **_):
-            assert node._lazy.used
+            assert node._runner.lazy.used
             print("served", file=__import__("sys").stderr)
 
         socketserver.BaseServer.serve_forever = serve_forever

@@ -82,7 +82,7 @@ def on_the_loop_of_fastapi():
 @pytest.mark.slow
 @pytest.mark.parametrize("worker", [on_a_thread, on_the_loop_of_fastapi])
 def test_workers_start_serve_and_stop_in_frozen_time_and_outlive_it(frozen, worker, monkeypatch):
-    monkeypatch.setattr("gossip.blocking.process_node._started_by_servers", set())
+    monkeypatch.setattr("gossip.blocking.node_runner._started_by_servers", set())
     with worker() as use_first:
         use_first(1)
         with frozen:

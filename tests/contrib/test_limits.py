@@ -28,7 +28,7 @@ def close_nodes(monkeypatch):
     monkeypatch.setattr(gossip.contrib.limits, "_TIMEOUT_SECONDS", 30)
     yield
     while gossip.contrib.limits._apps:
-        gossip.contrib.limits._apps.popitem()[1].node.close()
+        gossip.contrib.limits._apps.popitem()[1].runner.close_blocking()
 
 
 @pytest.mark.parametrize("strategy", limits.strategies.STRATEGIES)

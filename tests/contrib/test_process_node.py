@@ -30,11 +30,11 @@ def node(monkeypatch):
     monkeypatch.setattr("gossip._app.limits.DISCOVER_SECONDS", 0)
     monkeypatch.setattr(gossip.contrib.limits, "_TIMEOUT_SECONDS", SECONDS_MAX)
     monkeypatch.setattr(gossip.contrib.limits, "_apps", {})
-    monkeypatch.setattr("gossip.blocking.process_node._started_by_servers", set())
+    monkeypatch.setattr("gossip.blocking.node_runner._started_by_servers", set())
     yield (node := gossip.ProcessNode())
     node.close()
     for each in gossip.contrib.limits._apps.values():
-        each.node.close()
+        each.runner.close_blocking()
 
 
 def app_with_pid(kind=gossip.blocking.App):
@@ -107,7 +107,7 @@ async def test_a_storage_does_not_wait_for_the_node_on_its_callers_loop():
         assert storage._app.find() is None
         assert await storage.incr(KEY, 60) == 1
         await own.wait_for(2, timeout=SECONDS_MAX)
-        await asyncio.to_thread(storage._app.node.close)
+        await asyncio.to_thread(storage._app.runner.close_blocking)
 
 
 @pytest.mark.usefixtures("node")
@@ -121,7 +121,7 @@ async def test_the_first_hit_of_a_blocking_storage_does_not_wait_for_the_node_on
         assert time.monotonic() - began < SECONDS_MAX
         assert "starts alone" not in caplog.text
         await own.wait_for(2, timeout=SECONDS_MAX)
-        await asyncio.to_thread(storage._app.node.close)
+        await asyncio.to_thread(storage._app.runner.close_blocking)
 
 
 def test_lifespan_runs_a_shared_node_on_the_loop_of_the_application(node):

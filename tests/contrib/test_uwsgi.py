@@ -35,15 +35,15 @@ def application(environ, start_response):
     start_response("200 OK", [])
     return [b"%d" % sum(map(count.at_owner, "abcdefghij"))]
 
-class Late(gossip.ProcessNode):
-    def _serve(self):
-        # uWSGI already counts this worker as ready, and goes on to stop the next.
-        while os.path.exists("hold"):
-            time.sleep(0.02)
-        super()._serve()
-        pathlib.Path(f"serves-{os.getpid()}").touch()
+def serve_late():
+    # uWSGI already counts this worker as ready, and goes on to stop the next.
+    while os.path.exists("hold"):
+        time.sleep(0.02)
+    serve()
+    pathlib.Path(f"serves-{os.getpid()}").touch()
 
-(node := Late()).add(site)
+(node := gossip.ProcessNode()).add(site)
+serve, node._runner.serve = node._runner.serve, serve_late
 """
 
 

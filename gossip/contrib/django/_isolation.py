@@ -13,7 +13,7 @@ from gossip._app.rate_limit.feature import RateLimits
 from gossip._app.running import RunningApp
 from gossip._io import clock
 from gossip._io.patching import may_patch
-from gossip.contrib._integration import node
+from gossip.contrib._integration import runner
 from gossip.errors import ClosedError
 
 
@@ -47,8 +47,8 @@ def isolated() -> Iterator[None]:
 
 
 def _in_each_app(step: Callable[..., None], before: dict[object, Any]) -> None:
-    if node._is_test_pool and may_patch():
-        for run in [run for app in [*node._apps.values()] if (run := app.run)]:
+    if runner.is_test_pool and may_patch():
+        for run in [run for app in [*runner.apps.values()] if (run := app.run)]:
             with suppress(ClosedError):
                 run.context.bridge.call(step, run, before)
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from django.apps import AppConfig
 
-from gossip.contrib._integration import node
+from gossip.contrib._integration import runner
 from gossip.contrib.django import _setup
 
 
@@ -19,4 +19,4 @@ class GossipConfig(AppConfig):  # type: ignore[misc]  # Django has no types
         _setup.install()  # not in `ready`: models, and the `ready` of others, may use an app
 
     def ready(self) -> None:
-        node._start_with_servers()  # a later one of INSTALLED_APPS may have imported daphne
+        runner.start_with_servers()  # a later one of INSTALLED_APPS may have imported daphne

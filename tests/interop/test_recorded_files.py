@@ -1,0 +1,70 @@
+"""The folders of agents and of Raft, as each release wrote them; see tests/recorded."""
+
+import json
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from tests.interop.engine.pool import SITE, WITHIN
+from tests.recorded import agents, library
+from tests.recorded.recordings import has, releases_with, unpack
+
+KINDS = [(it, kind) for kind, data in agents.KINDS.items() for it in releases_with(data)]
+
+sys.path.insert(0, str(SITE))  # where gossip_raft is
+
+
+@pytest.mark.cell(4)
+@pytest.mark.parametrize(("version", "kind"), KINDS)
+async def test_an_agent_finds_all_that_its_folders_hold(version, kind):
+    with tempfile.TemporaryDirectory() as place:
+        async with agents.site_of_agents(version, kind, Path(place)) as site:
+            remembers = kind == "plain" and has(version, "remembered members")
+            if remembers:  # without seeds, so only the files of `a` lead to them
+                await site.start("b")
+                await site.start("c", datacenter="dc2")
+            shutil.move(unpack(version, f"agent-{kind}", place) / "a", place)
+            if kind == "signed":  # the rules must come from their own file
+                Path(place, "a/data/shared.db").rename(Path(place, "shared.db"))
+                await agents.check_intentions(agent := await site.start("a"))
+                await agent.stop()
+                for file in Path(place).glob("a/data/shared.db*"):
+                    file.unlink()
+                Path(place, "shared.db").rename(Path(place, "a/data/shared.db"))
+            await agents.check(agent := await site.start("a"), version)
+            if remembers:
+                await agents.has_neighbors(agent)
+
+
+@pytest.mark.cell(3)
+@pytest.mark.parametrize(("version", "kind"), [each for each in KINDS if has(each[0], "archive")])
+async def test_an_archive_is_restored_whole(version, kind):
+    with tempfile.TemporaryDirectory() as place:
+        archive = unpack(version, f"agent-{kind}", place) / "a/keys.snap"
+        async with agents.site_of_agents(version, kind, Path(place)) as site:
+            agent = await site.start("d")
+            await agent.says("kv/replaced", b"x")
+            await site.command("snapshot", "restore", f"--http-addr={agent.address}", archive)
+            await agents.check_shared_data(agent, version)
+
+
+@pytest.mark.cell(6, seconds=20)
+@pytest.mark.parametrize("version", releases_with("raft"))
+async def test_three_voters_go_on_from_their_snapshots_and_logs(version):
+    with tempfile.TemporaryDirectory() as place:
+        folder = unpack(version, "raft", place)
+        facts = json.loads((folder / "facts.json").read_text())
+        async with library.raft_groups(folder, version) as groups:
+            for group in groups:
+                entries = await group.map.list(timeout=WITHIN)
+                entries = [each for each in entries if not each.key.startswith("once/")]
+                assert {each.key: each.value for each in entries} == library.RAFT_KEYS
+                assert {each.key: each.version for each in entries} == facts["versions"]
+            assert await group.map.set("new", b"") > max(facts["versions"].values())
+            async with group.lead("billing", timeout=WITHIN) as lead:
+                assert lead.fence > facts["fence"]
+            for job in "snapshot", "log":
+                assert not await group.once(job, group.map.list), "it has run again"

@@ -70,7 +70,6 @@ PEERS: dict[str, Path | str] = {
     "test_a_stored_call": Path("/usr/lib/postgresql"),
     "bench_counts": "valgrind",
     "test_the_hot_paths": "strace",
-    "test_a_burst_costs": ROOT / "build/peers/released/d305b21",
 }
 """The file or program that a benchmark needs, by a part of its ID."""
 

@@ -29,7 +29,7 @@ VARIABLES = re.compile(
 )
 SWITCHES = re.compile(
     r"GOSSIP_((TEST|REQUIRE)_\w+|(FIRST_|SITE_)?SEED|(QUIET|SOAK)_SECONDS"
-    r"|ALL_SERVERS|FLOOD|MEMBERS|RELEASES)"
+    r"|ALL_SERVERS|FLOOD|MEMBERS)"
 )
 
 # A gate must give the same answer for the same commit: in CI the examples do not change from run to

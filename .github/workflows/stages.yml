@@ -21,7 +21,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0    # earlier releases are built from the history
+          fetch-depth: 0    # the last release is built from the history
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get -qq update
@@ -29,7 +29,7 @@ jobs:
       - uses: actions/cache@v5
         with:
           path: ~/.cache/gossip-core
-          key: releases-${{ inputs.runner }}-${{ inputs.stages }}-${{ hashFiles('tests/interop/peers/released.sh', 'tests/compare/programs/*.py') }}
+          key: releases-${{ inputs.runner }}-${{ inputs.stages }}-${{ hashFiles('docs/install.md', 'tests/interop/peers/released.sh', 'tests/compare/programs/*.py') }}
           restore-keys: releases-${{ inputs.runner }}-${{ inputs.stages }}-
       - if: contains(inputs.stages, 'weekly')
         uses: dtolnay/rust-toolchain@stable

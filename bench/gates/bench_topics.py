@@ -7,7 +7,6 @@ import cProfile
 import statistics
 import sys
 import time
-from pathlib import Path
 from typing import Any
 
 import gossip
@@ -17,31 +16,11 @@ from bench.support import lab
 from bench.support.figures import Figures
 from gossip._core import encode_message
 
-RELEASE = Path(__file__).parents[2] / "build/peers/released/d305b21"
 
-
-def test_a_burst_costs_a_fraction_of_what_it_did(
-    compare: Any, figures: Figures, extra: dict[str, Any]
-) -> None:
-    command = [sys.executable, "-P", topic_pool.__file__]
-    found: list[tuple[dict[str, float], dict[str, float]]] = []
-
-    def measure() -> float:
-        found.append((ours.counters(), released.counters()))
-        return found[-1][0]["burst"]
-
-    with (
-        lab.running(ours := lab.Node(command)),
-        lab.running(released := lab.Node(command, PYTHONPATH=str(RELEASE))),
-    ):
-        compare(measure)
-    figures.put("topic_burst", statistics.median(new["burst"] / old["burst"] for new, old in found))
-    extra["topic_burst"] = found
-
-
-def test_a_drain_costs_about_as_much_as_bare_streams(benchmark: Any, figures: Figures) -> None:
+def test_messages_cost_about_as_much_as_bare_streams(benchmark: Any, figures: Figures) -> None:
     with lab.running(ours := lab.Node([sys.executable, "-P", topic_pool.__file__])):
         found = benchmark.pedantic(lambda: [ours.counters() for _ in range(9)], rounds=1)
+    figures.put("topic_burst", statistics.median(it["burst"] / it["bare"] for it in found))
     figures.put(
         "topic_drain_each", statistics.median(it["drain_each"] / it["bare"] for it in found)
     )

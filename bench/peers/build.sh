@@ -33,8 +33,6 @@ nats() {
         sh ../../ci/unpack.sh "nats-server=2.9.10-*" nats-server bin/nats-server
 }
 
-release() { GOSSIP_RELEASES=d305b21 sh ../../tests/interop/peers/released.sh; }
-
 valgrind() { sh ../../ci/debian.sh valgrind strace; }
 
 servers() { sh ../../ci/debian.sh redis-server && sh ../../tests/interop/peers/postgres.sh; }
@@ -49,11 +47,11 @@ if [ "${1:-}" = --available ]; then
     for peer in memberlist foca kinship nats; do ("$peer") || echo "left out: $peer"; done
     exit
 fi
-[ $# -gt 0 ] || set -- memberlist foca kinship nats release valgrind servers
+[ $# -gt 0 ] || set -- memberlist foca kinship nats valgrind servers
 for peer; do
     case $peer in
         local) ;;
-        memberlist | foca | kinship | nats | release | valgrind | servers) ("$peer") ;;
+        memberlist | foca | kinship | nats | valgrind | servers) ("$peer") ;;
         *) echo "build.sh: there is no peer called $peer" >&2; exit 2 ;;
     esac
 done

@@ -1,4 +1,4 @@
-"""What a fleet of 30 costs the engine of its Raft leader, with the checkout and with 0.9.0.
+"""What a fleet of 30 costs the engine of its Raft leader, today and with the last release.
 
     sh tests/interop/peers/released.sh && sh tests/interop/peers/engine.sh
     python -m bench.reports.raft_costs --write
@@ -16,7 +16,8 @@ from statistics import median
 
 from bench.support import manual
 from tests.interop.engine.pool import Member, Pool, pool
-from tests.interop.lab.releases import COMMITS
+from tests.interop.lab.releases import LAST
+from tests.recorded.recordings import VERSIONS
 
 MEMBERS, ROUNDS, REQUESTS, IDLE_SECONDS = 30, 5, 300, 6.0
 ROWS = (
@@ -56,14 +57,14 @@ async def measure(leader: Member) -> list[float]:
 
 
 async def compare() -> str:
-    async with pool(3, release=COMMITS["0.9.0"]) as old, pool(3) as new:
-        leaders = await leader_of_full(old, COMMITS["0.9.0"]), await leader_of_full(new, None)
+    async with pool(3, release=LAST) as old, pool(3) as new:
+        leaders = await leader_of_full(old, LAST), await leader_of_full(new, None)
         rounds = [[await measure(each) for each in leaders] for _ in range(ROUNDS)]
     rows = []
     for row, name in enumerate(ROWS):
         then, now = (median(each[side][row] for each in rounds) for side in (0, 1))
         rows.append((name, f"{now:.2f}", f"{now / then:.2f}"))
-    return manual.table(("at the leader", f"median of {ROUNDS}", "ratio to 0.9.0"), rows)
+    return manual.table(("at the leader", f"median of {ROUNDS}", f"ratio to {VERSIONS[-1]}"), rows)
 
 
 def main() -> None:

@@ -1,10 +1,10 @@
-"""Writes a second in a Raft group on loopback, with the engines of the checkout and of 0.10.0.
+"""Writes a second in a Raft group on loopback, with today's engine and the last release's.
 
     sh tests/interop/peers/released.sh && sh tests/interop/peers/engine.sh
     python -m bench.reports.raft_writes --write
 
-0.10.0 is the last release that pipelines entries. Both groups run at once, and take turns. This
-takes about two minutes, and fails if the checkout is more than 10 % slower.
+Both groups run at once, and take turns. This takes about two minutes, and fails if the checkout is
+more than 10 % slower.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from statistics import median
 
 from bench.support import manual
 from tests.interop.engine.pool import engine_site, pool
-from tests.interop.lab.releases import COMMITS
+from tests.interop.lab.releases import LAST
+from tests.recorded.recordings import VERSIONS
 
 WRITERS = 1, 16, 256
 GROUPS = 3  # two groups of one release differ, too
@@ -29,7 +30,7 @@ async def measure() -> dict[int, list[tuple[float, float]]]:
     """Returns pairs of the old and the new rate, by the number of writers."""
     pairs: dict[int, list[tuple[float, float]]] = {writers: [] for writers in WRITERS}
     for _ in range(GROUPS):
-        async with pool(3, site=engine_site(COMMITS["0.10.0"])) as old, pool(3) as new:
+        async with pool(3, site=engine_site(LAST)) as old, pool(3) as new:
             for group in old, new:
                 await (await group.led()).call("set", key="ready")
             for writers in WRITERS:
@@ -51,7 +52,7 @@ def main() -> None:
     for writers, pairs in asyncio.run(measure()).items():
         ratios.append(median(new / old for old, new in pairs))
         rows.append((str(writers), f"{median(new for _, new in pairs):,.0f}", f"{ratios[-1]:.2f}"))
-    head = "writers", f"writes a second, median of {GROUPS * ROUNDS}", "ratio to 0.10.0"
+    head = "writers", f"writes a second, median of {GROUPS * ROUNDS}", f"ratio to {VERSIONS[-1]}"
     print(text := manual.table(head, rows))
     if given.write:
         manual.write("internals/raft.md", "writes", text)

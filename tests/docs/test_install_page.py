@@ -6,8 +6,6 @@ import re
 import tomllib
 from pathlib import Path
 
-from tests.interop.lab.releases import RELEASES
-
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -41,5 +39,3 @@ def test_each_release_has_its_commit_on_the_page_and_its_date_in_the_changelog()
     assert all(re.fullmatch(r"[\d.]+ \(\d{4}-\d\d-\d\d\)", each) for each in earlier)
     # The commit of a release cannot name itself.
     assert commits.keys() - {newest.split()[0]} == {each.split()[0] for each in earlier}
-    for whole, short in zip(reversed(commits.values()), RELEASES, strict=False):
-        assert whole.startswith(short)

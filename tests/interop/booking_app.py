@@ -1,34 +1,25 @@
 """The booking service of test_bookings.py, in FastAPI and in Django.
 
 `GET /book/SHOW/TICKET` sells the next seat of a show, and `GET /list/SHOW/0` lists its tickets by
-seat. In a release without `serial=True`, it takes the lock of that release's manual.
+seat.
 """
 
-import asyncio
 import contextlib
-import inspect
 import os
-import threading
-from weakref import WeakValueDictionary
 
 import gossip
 import gossip.blocking
 from tests.interop.stored_app import report_start
 from tests.support.waiting import fault_lasts, stall
 
-HAS_LOCK = "serial" not in inspect.signature(gossip.App.function).parameters
 PAYMENT_SECONDS = 0.01
 shows: dict[str, list[int]] = {}
 urlpatterns = []  # Django's
 
 
-def options(*, serial):
-    return {"handover": shows, "timeout": 60} | ({} if HAS_LOCK else {"serial": serial})
-
-
 def sell(show, sold, ticket):
     shows[show] = [*sold, ticket]
-    return {"seat": len(sold), "pid": os.getpid(), "locks": int(HAS_LOCK)}
+    return {"seat": len(sold), "pid": os.getpid()}
 
 
 def failure(error):
@@ -41,17 +32,15 @@ def asgi():
 
     from gossip.contrib.fastapi import lifespan
 
-    site, locks = gossip.App("site"), WeakValueDictionary()
+    site = gossip.App("site")
 
-    @site.function(**options(serial=True))
+    @site.function(handover=shows, timeout=60, serial=True)
     async def book(show: str, ticket: int) -> dict[str, int]:
-        lock = locks.setdefault(show, asyncio.Lock()) if HAS_LOCK else contextlib.nullcontext()
-        async with lock:
-            sold = shows.get(show, [])
-            await fault_lasts(PAYMENT_SECONDS)
-            return sell(show, sold, ticket)
+        sold = shows.get(show, [])
+        await fault_lasts(PAYMENT_SECONDS)
+        return sell(show, sold, ticket)
 
-    @site.function(**options(serial=False))
+    @site.function(handover=shows, timeout=60)
     async def tickets(show: str) -> list[int]:
         return shows.get(show, [])
 
@@ -88,16 +77,14 @@ def wsgi():
     from gossip.contrib.django import node
 
     site = gossip.blocking.App("site")
-    lock = threading.Lock() if HAS_LOCK else contextlib.nullcontext()
 
-    @site.function(**options(serial=True))
+    @site.function(handover=shows, timeout=60, serial=True)
     def book(show: str, ticket: int) -> dict[str, int]:
-        with lock:
-            sold = shows.get(show, [])
-            stall(PAYMENT_SECONDS)
-            return sell(show, sold, ticket)
+        sold = shows.get(show, [])
+        stall(PAYMENT_SECONDS)
+        return sell(show, sold, ticket)
 
-    @site.function(**options(serial=False))
+    @site.function(handover=shows, timeout=60)
     def tickets(show: str) -> list[int]:
         return shows.get(show, [])
 

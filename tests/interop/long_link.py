@@ -98,14 +98,12 @@ def watch(here, there):
 
 
 def failover(here, there):
-    """An older release compresses no list, so it gets a short one."""
     name = f"only-in-{there.name}"
-    count = INSTANCES if there.site == PACKAGES else 3
-    for port in range(1, count + 1):
+    for port in range(1, INSTANCES + 1):
         service = {"ID": str(port), "Name": name, "Port": port}
         there.ask("agent/service/register", json.dumps(service))
     found = json.loads(here.ask(f"health/service/{name}").body)
-    assert [each["Node"]["Datacenter"] for each in found] == [there.name] * count
+    assert [each["Node"]["Datacenter"] for each in found] == [there.name] * INSTANCES
 
 
 def large_reads(here, there):

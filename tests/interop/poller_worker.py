@@ -1,4 +1,4 @@
-"""A worker that polls devices with tasks, which 0.6.0 lacks. `lab.child` drives it.
+"""A worker that polls devices with tasks. `lab.child` drives it.
 
 Arguments: its name, its address, its store or "", and its seeds. SIGTERM stops it.
 """
@@ -40,22 +40,21 @@ def reported(key, **fields):
         write(event="end", key=key, time=time.monotonic())
 
 
-if hasattr(app, "task"):
+@app.task(keys=DEVICES)
+def poll(device, stop):
+    with reported(device):
+        stop.wait()
+        stall(CLEAN_UP_SECONDS)
 
-    @app.task(keys=DEVICES)
-    def poll(device, stop):
-        with reported(device):
-            stop.wait()
-            stall(CLEAN_UP_SECONDS)
 
-    @app.task(keys=runs)
-    async def run_room(room):
-        with reported(room, runs=runs[room]):
-            try:
-                await asyncio.Event().wait()
-            finally:
-                await fault_lasts(CLEAN_UP_SECONDS)
-                runs[room] += 1
+@app.task(keys=runs)
+async def run_room(room):
+    with reported(room, runs=runs[room]):
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await fault_lasts(CLEAN_UP_SECONDS)
+            runs[room] += 1
 
 
 async def main(name, bind, store, *seeds):

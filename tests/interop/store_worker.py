@@ -1,4 +1,4 @@
-"""A worker, of 0.5.0 or later, with each kind of data that a store keeps. `lab.child` drives it.
+"""A worker with each kind of data that a store keeps. `lab.child` drives it.
 
 Arguments: its name, its address, its store, and its seeds. It stops at the command `stop`.
 """

@@ -1,10 +1,9 @@
-"""The service of test_stored_entries.py, for uvicorn and gunicorn. Earlier releases run it too.
+"""The service of test_stored_entries.py, for uvicorn and gunicorn, in both releases.
 
 `GET /KIND/KEY/NUMBER` makes one call of tests/support/entry_history.py, and returns its outcome.
 """
 
 import asyncio
-import inspect
 import json
 import os
 import random
@@ -20,8 +19,7 @@ from tests.support.waiting import stall, until
 socket.gethostname = lambda: Path.cwd().name  # a network namespace has no host name of its own
 MEMBERS = int(os.environ.get("MEMBERS_AT_START", "1"))
 SETTINGS = json.loads(os.environ.get("NODE_SETTINGS", "{}"))
-HAS_OPTION = "failover" in inspect.signature(gossip.App.function).parameters
-OPTION = {"failover": True} if HAS_OPTION and "FAILOVER" in os.environ else {}
+OPTION = {"failover": True} if "FAILOVER" in os.environ else {}
 lists: dict[str, list[int]] = {}
 
 

@@ -17,10 +17,9 @@ from gossip.consensus.engine_requests import Requests
 from gossip.consensus.errors import EngineError
 from gossip.consensus.recovery import inspect_directory
 from tests.interop.engine.bare import Server
-from tests.interop.engine.pool import ROOT, WITHIN, pool
+from tests.interop.engine.pool import WITHIN, pool
 from tests.support.waiting import fault_lasts, until
 
-OLD_ENGINE = ROOT / "build/engine/d305b21/gossip_raft/gossip-raft"
 OUTAGE_SECONDS, ASK_SECONDS = 7.0, 3.0
 
 
@@ -29,11 +28,11 @@ class Machines:
         self.folder = folder
         self.started = []
 
-    async def start(self, name, *seen, program=None, **settings):
+    async def start(self, name, *seen, **settings):
         """Starts an engine, whose node has joined the servers `seen`."""
         server = Server(name, self.folder, **settings)
         self.started.append(server)
-        await server.start([each.peer() for each in seen], program)
+        await server.start([each.peer() for each in seen])
         return server
 
     async def group(self, *names):
@@ -256,16 +255,6 @@ async def test_a_recovery_with_another_key_or_of_another_group_stops_nobody():
         await conflict(b, "a is in another Raft group than b: its engine does not answer")
         await conflict(b, "other is in another Raft group than b: two groups were founded")
         assert [await read(each) for each in (b, other, without_key)] == ["old", "founded", "new"]
-
-
-@pytest.mark.cell(2, seconds=20)
-async def test_an_old_voter_whose_engine_cannot_stop_is_reported():
-    async with machines() as here:
-        survivor = await here.lost_and_recovered()
-        old = await here.start("b", program=OLD_ENGINE)
-        await old.until(lambda state: state["group"])
-        await survivor.see([old.peer()])
-        await conflict(survivor, "its engine is too old to stop")
 
 
 @pytest.mark.cell(2, seconds=20)

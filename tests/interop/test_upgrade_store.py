@@ -10,7 +10,7 @@ import pytest
 
 from tests.interop.lab.addresses import Network
 from tests.interop.lab.child import Child
-from tests.interop.lab.releases import COMPLAINTS, START_SECONDS, since, site_of
+from tests.interop.lab.releases import COMPLAINTS, LAST, START_SECONDS, site_of
 from tests.support.postgres import Postgres
 from tests.support.waiting import until
 
@@ -21,7 +21,7 @@ LIMIT = 10
 pytestmark = [
     pytest.mark.cell(processes=3, seconds=20),
     pytest.mark.parametrize("engine", ["folder", "postgresql"]),
-    pytest.mark.parametrize("release", since("0.5.0")),
+    pytest.mark.parametrize("release", [LAST]),
 ]
 
 
@@ -101,7 +101,6 @@ async def chat_with(engine):
             raise
 
 
-@pytest.mark.stored_files
 async def test_a_store_opens_whole_after_an_upgrade_and_a_rollback(release, engine):
     """No two workers run at the same time, so each finds the data only in the store."""
     async with chat_with(engine) as chat:

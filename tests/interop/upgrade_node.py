@@ -1,8 +1,4 @@
-"""One `gossip.Node` of either release, driven by lines of JSON like `python_node`.
-
-It is written against the first release, and uses nothing newer: that it runs with
-today's as well is part of what `test_upgrade` shows.
-"""
+"""One `gossip.Node` of either release, driven by lines of JSON like `python_node`."""
 
 import asyncio
 import importlib
@@ -19,9 +15,9 @@ KINDS = {
     gossip.MemberFailed: "failed",
     gossip.MemberLeft: "left",
     gossip.MemberReaped: "reaped",
+    gossip.MemberSilent: "silent",
+    gossip.MemberAnswers: "answers",
 }
-if hasattr(gossip, "MemberSilent"):
-    KINDS |= {gossip.MemberSilent: "silent", gossip.MemberAnswers: "answers"}
 
 
 def write(**line):
@@ -39,7 +35,7 @@ async def report(events):
                 write(event="conflict", name=member.name)
             case gossip.MessageReceived(payload=payload, reliable=reliable):
                 write(event="message", payload=payload.decode(), reliable=reliable)
-                if getattr(event, "is_question", False):
+                if event.is_question:
                     event.reply(payload)
             case gossip.EventsLost(count):
                 write(event="lost", count=count)
@@ -66,11 +62,11 @@ async def carry_out(node, do, *, name="", payload="", reliable=False, tags=None)
             await node.set_tags(tags)
         case "send":
             await node.send(name, payload.encode(), reliable=reliable)
-        case "request":  # not of the first release
+        case "request":
             return (await node.request(name, payload.encode())).decode()
-        case "publish":  # the same
+        case "publish":
             return node.topic(name).publish(payload.encode())
-        case "shared":  # the same
+        case "shared":
             return {key: value.decode() for key, value in node.state.shared.items()}
         case "join":
             await node.join(payload)
@@ -78,7 +74,7 @@ async def carry_out(node, do, *, name="", payload="", reliable=False, tags=None)
             return await node.ping(name)
         case "members":
             return {member.name: str(member.status) for member in node.members()}
-        case "watched":  # not of the first release
+        case "watched":
             return node.stats().core["members_watched"]
         case "unknown":
             return node.stats().serf["messages_unknown"]

@@ -1,4 +1,4 @@
-"""A worker, of any release, whose entries have classes and unions. It runs until its input ends.
+"""A worker whose entries have classes and unions. It runs until its input ends.
 
 Arguments: its name, its address, and its seeds.
 """

@@ -2,8 +2,6 @@
 
 import asyncio
 
-from gossip._virtual.host import SYSTEM_CONTEXT
-
 
 async def no_fault(world, hosts):
     await asyncio.sleep(20)
@@ -28,15 +26,8 @@ async def pauses(world, hosts, seconds, times=1, between=0):
 
 async def blocked_loops(world, hosts, seconds):
     for host in hosts:
-        block_loop(world, host, seconds)
+        world.block_loop(host, seconds)
     await asyncio.sleep(seconds)
-
-
-def block_loop(world, host, seconds):
-    """Like `world.block_loop`, which 0.5.0 lacks."""
-    loop = asyncio.get_running_loop()
-    host.process.stalled_until = ends = loop.time() + seconds
-    loop.call_at(ends, loop.resume, host.process, context=SYSTEM_CONTEXT)
 
 
 async def cut_link(world, hosts, seconds):

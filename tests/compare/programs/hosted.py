@@ -1,4 +1,4 @@
-"""The programs that processes.py starts. They use only what 0.6.0 has."""
+"""The programs that processes.py starts. They must also run with the last release."""
 
 import asyncio
 import os

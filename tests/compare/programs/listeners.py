@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 import gossip
 from gossip._virtual.driver import VirtualDriver
-from tests.compare.programs import aging, faults
+from tests.compare.programs import aging
 from tests.compare.programs.trouble import Trouble
 
 MESSAGES = 20
@@ -39,7 +39,7 @@ async def late_ring(change, aged, world):
             await node.set_tags({"state": "loading"})
             # This callback is the first to run after the block, before any queued event.
             asyncio.get_running_loop().call_later(1.001, lambda: rings.append(gossip.Ring(node)))
-            asyncio.get_running_loop().call_later(1, faults.block_loop, world, worker, 20)
+            asyncio.get_running_loop().call_later(1, world.block_loop, worker, 20)
             loading.set()
             await asyncio.Event().wait()
 
@@ -117,8 +117,8 @@ async def clean_commands(topics, aged, world):
 
 
 def play(story, argument, seed, aged=False):
-    # As a real driver does, skip the events that no listener wants. 0.5.0 skips none.
-    with patch.object(VirtualDriver, "skips_events", True, create=True):
+    # As a real driver does, skip the events that no listener wants.
+    with patch.object(VirtualDriver, "skips_events", True):
         return aging.play(partial(story, argument, aged), seed)
 
 

@@ -98,8 +98,7 @@ def start(size, machine, seed, aged):
     """Returns a quiet pool. `machine` lists the members that share an IP address."""
     pool = Pool(size + 2 * aged, lan(), seed, traced=False)
     pool.survivors = size
-    if hasattr(pool, "share_address"):  # up to 0.6.0, probes and sweeps ignore shared addresses
-        pool.share_address(machine)
+    pool.share_address(machine)
     pool.engine.delay("uniform", 100_000, 500_000)
     pool.boot(SECOND)
     if aged:

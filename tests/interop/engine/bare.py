@@ -41,11 +41,9 @@ class Server:
         }
         self.engine = Engine(name, lambda: self._first, self._begun, self._hear, lambda: None)
 
-    async def start(self, peers: list[Peer], program: Path | None = None) -> None:
-        """peers: what gossip shows from the start. program: the engine of another release."""
+    async def start(self, peers: list[Peer]) -> None:
+        """peers: what gossip shows from the start."""
         self._first["peers"] = peers
-        if program is not None:
-            self.engine._path = str(program)
         await self.engine.start()
 
     async def _begun(self, answer: dict[str, Any]) -> None:

@@ -26,7 +26,6 @@ from tests.support.waiting import until
 if TYPE_CHECKING:
     from tests.interop.history.run import Agent, Run
 
-RELEASE = ROOT / "build/peers/released/d305b21"
 CLIENT = "tests.interop.history.restore_client"
 
 # Both sets deny the calls of SOURCES, but by different rules: most mixtures allow one of them.
@@ -61,13 +60,6 @@ async def _all_have(run: Run, wanted: Mapping[str, Any]) -> None:
         return bool(found == {**wanted, "keys": wanted["keys"] if has_keys else {}})
 
     await run.all(lambda agent: until(lambda: has(agent), WITHIN))
-
-
-async def _restart(agent: Agent, site: Path) -> None:
-    agent.site = site
-    await agent.end(signal.SIGTERM)
-    await agent.start()
-    await agent.answers()
 
 
 async def _collect(watcher: Process, seen: list[dict[str, str]]) -> None:
@@ -126,15 +118,15 @@ async def restored(run: Run, agent: Agent) -> None:
         assert (code, "nothing was restored" in said) == (1, True), said
         assert await _client(agent, "look", True) == later
 
-        await _restart(third, RELEASE)  # for it the restore waits some seconds between two steps
-        await _all_have(run, later)
+        assert third.process is not None
+        third.process.send_signal(signal.SIGSTOP)  # the restore waits for it between two steps
         restoring = tasks.create_task(_snapshot(agent, "restore", good))
         await until(lambda: seen[other.name][-1] != LATER_RULES, WITHIN)
         await agent.end(signal.SIGKILL)
+        third.process.send_signal(signal.SIGCONT)
         code, said = await restoring
         assert (code, "the restore was interrupted" in said) == (3, True), said
         await agent.start()
-        await _restart(third, PACKAGES)
         await agent.answers()
         await lock("saved-lock", "later-lock")
 

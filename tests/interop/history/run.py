@@ -26,10 +26,10 @@ from tests.interop.history.check import Call, wrong_answers, wrong_end
 from tests.interop.history.recovery import ledger, recovered
 from tests.interop.history.restore import restored
 from tests.interop.lab.cable import Cable, Side
+from tests.interop.lab.releases import LAST, site_of
 from tests.support.waiting import fault_lasts
 
 WITHIN = 90.0
-RELEASED = ROOT / "build/peers/released/e8e75fa"
 FAKETIME = ROOT / "tests/interop/peers/bin/libfaketime.so.1"
 HOUR = 3600
 DAY = 24 * HOUR
@@ -262,8 +262,7 @@ async def days_off(run: Run, agent: Agent) -> None:
 
 async def replaced(run: Run, agent: Agent) -> None:
     """One agent after the other goes back to the release before, and then to this one."""
-    assert RELEASED.exists(), "tests/interop/peers/released.sh has not been run"
-    for site in RELEASED, PACKAGES:
+    for site in site_of(LAST), PACKAGES:
         for each in run.agents:
             each.site = site
             await each.end(signal.SIGTERM)

@@ -21,12 +21,12 @@ class Agent(Process):
         self.options += [f"--name={name}", f"--data-dir={self.folder / 'data'}", *options]
 
     async def start(self, *before, site=None):
-        """before: what its command begins with. site: the build of an older release."""
+        """before: what its command begins with. site: the build of a release."""
         self.log.clear()
         self._silent = False
-        older = "env", f"PYTHONPATH={site}", sys.executable, "-P", "-m", "gossip"
+        other = "env", f"PYTHONPATH={site}", sys.executable, "-P", "-m", "gossip"
         await self.begin(
-            [*before, *(older if site else GOSSIP), "agent", *self.options], self.started
+            [*before, *(other if site else GOSSIP), "agent", *self.options], self.started
         )
 
     async def started(self):

@@ -87,11 +87,8 @@ class _FailoverQuery(BlockingQuery):
         headers = {HEADER: failure.encode("ascii", "replace").decode()} if failure else {}
         return replace(to_reply(entries), headers=headers)
 
-    def read_sync(self, pool: HandlerContext, request: Request) -> Reply | None:
-        return None if self._fails_over(pool, request) else self._read_local(pool, request)
-
     def _read_local(self, pool: HandlerContext, request: Request) -> Reply:
-        reply = self._local.read_sync(pool, request)
+        reply = self._local.read_now(pool, request)
         if self.opt_in and flag(request.query, "failover") and not _is_covered(pool, request):
             return replace(reply, headers={HEADER: OFF})
         return reply

@@ -16,6 +16,7 @@ from __future__ import annotations
 from functools import cached_property
 
 import gossip
+from gossip._util.cache import VersionedCache
 
 PER_SECOND = 16
 _TIME_SHIFT = 20
@@ -32,6 +33,11 @@ class KeyIndexes:
     def _offset(self) -> int:
         seconds = self._node.state.index >> _TIME_SHIFT
         return (seconds << _TIME_SHIFT) - _START_MIN - seconds * PER_SECOND % _START_RANGE
+
+    @cached_property
+    def current(self) -> VersionedCache:
+        """The indexes of keys and folders until a record changes, shared by their watchers."""
+        return self._node.state.shared.kept()
 
     def of(self, index: int) -> int:
         """Translates an index. 0, which means never written, becomes 1 as in Consul."""

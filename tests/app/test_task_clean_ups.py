@@ -2,9 +2,11 @@
 
 import asyncio
 import sys
+from asyncio import CancelledError as Cancelled
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
 from functools import partial
 
+import anyio
 import pytest
 
 import gossip.sim
@@ -151,6 +153,20 @@ async def until_its_queue_is_empty():
             await queue.pop()()
         except asyncio.CancelledError:
             is_stopping = True
+
+
+async def catching_it_by_an_alias():
+    queue = [forever, forever]
+    while queue:
+        with suppress(Cancelled):
+            await queue.pop()()
+
+
+async def catching_it_as_anyio_does():
+    queue = [forever, forever]
+    while queue:
+        with suppress(anyio.get_cancelled_exc_class()):
+            await queue.pop()()
 
 
 async def until_it_raises_the_cancellation():
@@ -304,7 +320,15 @@ async def test_plain_code_outside_the_cancelled_loop_counts_as_a_clean_up(way, b
 
 
 @each_way
-@pytest.mark.parametrize("body", [until_its_queue_is_empty, until_it_raises_the_cancellation])
+@pytest.mark.parametrize(
+    "body",
+    [
+        until_its_queue_is_empty,
+        until_it_raises_the_cancellation,
+        catching_it_by_an_alias,
+        catching_it_as_anyio_does,
+    ],
+)
 async def test_a_loop_that_catches_its_cancellation_may_finish_its_work(way, body):
     assert not await is_cancelled_again(way(body))
 

@@ -8,11 +8,11 @@ import re
 from pathlib import Path
 from typing import Any
 
+import click
 import pytest
-from click.testing import CliRunner
 
 import gossip
-from gossip._util.settings_schema import Seconds
+from gossip._util.settings_schema import Seconds, Switch
 from gossip._util.text import duration
 from gossip.agent.components.keys_and_tags import init_keyring_file
 from gossip.agent.config.merge_sources import load_settings, variable_name
@@ -21,7 +21,7 @@ from gossip.agent.config.validate import Settings
 from gossip.agent.lifecycle import Agent
 from gossip.agent.logs import JsonFormatter, OneLineFormatter
 from gossip.agent.serf_or_bare import Mode
-from gossip.agent.settings import ALL
+from gossip.agent.settings import ALL, from_text
 from gossip.cli.agent import command
 
 TOML = """\
@@ -541,6 +541,7 @@ def test_serf_s_options_work(
     ("option", "variable", "is_encrypted"),
     [
         *((f"--plaintext={no}", "", True) for no in ("off", "No", "n", "false", "0", "", " ")),
+        *((f"--plaintext={no}", "true", True) for no in ("false", "")),
         *(("--json", no, True) for no in ("false", "OFF", "no", "0")),
         *((f"--plaintext{yes}", "false", False) for yes in ("", "=yes", "=T")),
         ("--json", "true", False),
@@ -555,14 +556,28 @@ def test_only_a_yes_to_plaintext_drops_the_key_of_a_file(
     assert (config.key is not None, config.plaintext) == (is_encrypted, not is_encrypted)
 
 
-@pytest.mark.parametrize("flag", ["--coalesce", "-disable-compression"])
 @pytest.mark.parametrize(("word", "is_on"), [("off", False), ("ON", True), ("", False)])
-def test_a_flag_takes_a_word_for_yes_or_no(monkeypatch, flag, word, is_on):
-    assert bool(parsed(monkeypatch, f"{flag}={word}").values) == is_on
+def test_serf_s_negated_flag_takes_a_word_for_yes_or_no(monkeypatch, word, is_on):
+    assert bool(parsed(monkeypatch, f"-disable-compression={word}").values) == is_on
 
 
-@pytest.mark.parametrize("option", ["--plaintext=disabled", "--coalesce=3s"])
-def test_a_flag_with_an_unknown_word_is_refused(option):
-    done = CliRunner().invoke(command, [option])
-    assert done.exit_code == 2
-    assert f"{option.partition('=')[0]} must be true or false" in done.stderr
+@pytest.mark.parametrize("name", [name for name in ALL if isinstance(ALL[name].kind, Switch)])
+def test_each_switch_takes_the_same_words_and_the_last_option_wins(monkeypatch, name):
+    flag, given = flag_for(name), []
+    monkeypatch.setattr("gossip.cli.agent.load_settings", lambda flags, *_: given.append(flags))
+    for words, meant in [
+        (("1", "True", "t", "YES", "y", " on"), True),
+        (("0", "f", "No", "n", "off", ""), False),
+    ]:
+        for word in words:
+            parsed(monkeypatch, f"{flag}={not meant}", f"{flag}={word}")
+            assert from_text(name, given.pop()[name]) is meant
+            assert not word or from_text(name, word) is meant  # as in a variable or a file
+    with pytest.raises(click.UsageError, match=f"{flag} must be true or false"):
+        parsed(monkeypatch, f"{flag}=disabled")
+    assert ALL[name].kind.problem(from_text(name, "disabled"))
+
+
+def test_an_unknown_word_in_a_variable_is_refused():
+    with pytest.raises(gossip.ConfigError, match="must be True or False"):
+        load_settings({}, environment={"GOSSIP_PLAINTEXT": "disabled"}).node_config()

@@ -44,7 +44,7 @@ def run_command(path: Path, seed: int) -> None:
     try:
         click.echo(scenario.run(scenario.load(path.read_bytes()), seed))
     except GossipError as error:  # the file is wrong, or an expectation failed
-        raise click.ClickException(str(error)) from None
+        raise click.ClickException(f"{path}: {error}") from None
 
 
 if __name__ == "__main__":

@@ -148,9 +148,11 @@ def test_files_that_hold_no_key_are_named(pool: Pool, tmp_path) -> None:
     path = tmp_path / "picture"
     path.write_bytes(b"\x89PNG\xff")
     refused = pool.run("keys", "install", str(path))
-    assert refused.stderr == f"Error: {path} is not UTF-8 text; it must hold a base64 key\n"
+    assert refused.stderr == f"Error: {path} is not UTF-8; save the file as UTF-8\n"
     refused = pool.run("members", "--rpc-auth-file", str(path))
-    assert refused.stderr == f"Error: --rpc-auth-file: {path} is not UTF-8 text\n"
+    assert (
+        refused.stderr == f"Error: --rpc-auth-file: {path} is not UTF-8; save the file as UTF-8\n"
+    )
 
 
 def test_what_the_agent_says_of_itself(pool: Pool) -> None:

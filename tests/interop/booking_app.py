@@ -40,7 +40,7 @@ def asgi():
         await fault_lasts(PAYMENT_SECONDS)
         return sell(show, sold, ticket)
 
-    @site.function(handover=shows, timeout=60)
+    @site.function(handover=shows, timeout=60, serial=False)
     async def tickets(show: str) -> list[int]:
         return shows.get(show, [])
 
@@ -84,7 +84,7 @@ def wsgi():
         stall(PAYMENT_SECONDS)
         return sell(show, sold, ticket)
 
-    @site.function(handover=shows, timeout=60)
+    @site.function(handover=shows, timeout=60, serial=False)
     def tickets(show: str) -> list[int]:
         return shows.get(show, [])
 

@@ -1,9 +1,11 @@
 """The folders of agents and of Raft, as each release wrote them; see tests/recorded."""
 
 import json
+import os
 import shutil
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 import pytest
@@ -37,6 +39,18 @@ async def test_an_agent_finds_all_that_its_folders_hold(version, kind):
             await agents.check(agent := await site.start("a"), version)
             if remembers:
                 await agents.has_neighbors(agent)
+
+
+@pytest.mark.cell(1)
+async def test_markers_that_a_rollback_has_left_behind_fail_no_check():
+    """Releases up to 0.11.0 do not touch the folder `statuses`, even when a check reports."""
+    with tempfile.TemporaryDirectory() as place:
+        shutil.move(unpack("0.13.0", "agent-signed", place) / "a", place)
+        statuses = Path(place, "a/data/registrations/statuses")
+        for path in statuses, *statuses.iterdir():
+            os.utime(path, (0, time.time() - 86400))
+        async with agents.site_of_agents("0.13.0", "signed", Path(place), hosts=60) as site:
+            await agents.check(await site.start("a"), "0.13.0")
 
 
 @pytest.mark.cell(3)

@@ -40,13 +40,10 @@ class Site:
     """The agent `a`, whose folder is recorded. A plain one has the member `b` in its pool, and
     reaches the gateway `c` of another datacenter."""
 
-    def __init__(self, stack, version, kind, folder, packages):
+    def __init__(self, stack, version, kind, folder, packages, hosts):
         self.version, self.kind, self.folder = version, kind, folder
         self._stack, self._packages = stack, packages
-        self._hosts = {
-            name: host(version, 20 + 10 * [*KINDS].index(kind) + number)
-            for number, name in enumerate("abcd")
-        }
+        self._hosts = {name: host(version, number) for number, name in enumerate("abcd", hosts)}
         for name, key in KEYS.items():
             (folder / name).touch(0o600)
             (folder / name).write_text(key)
@@ -79,9 +76,11 @@ class Site:
 
 
 @asynccontextmanager
-async def site_of_agents(version, kind, folder, packages=TODAY):
+async def site_of_agents(version, kind, folder, packages=TODAY, hosts=None):
+    """hosts: the number of the first address, if not that of the recording."""
+    hosts = hosts or 20 + 10 * [*KINDS].index(kind)
     async with AsyncExitStack() as stack:
-        yield Site(stack, version, kind, folder, packages)
+        yield Site(stack, version, kind, folder, packages, hosts)
 
 
 async def has_neighbors(agent):

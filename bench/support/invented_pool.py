@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
 import gossip
@@ -36,18 +36,23 @@ async def node(members: int) -> AsyncIterator[gossip.Node]:
         await running.close()
 
 
-def announce(to: gossip.Node, number: int, incarnation: int = 1) -> None:
+def announce(
+    to: gossip.Node, number: int, incarnation: int = 1, more: Mapping[str, str] | None = None
+) -> None:
     tags = {"role": "web" if number % 2 else "db", "version": str(incarnation), "id": str(number)}
     body = {
         "Incarnation": incarnation,
         "Node": f"node-{number}".encode(),
         "Addr": (0x7FC00000 + number).to_bytes(4),
         "Port": 9,
-        "Meta": encode_tags(tags),
+        "Meta": encode_tags({**tags, **(more or {})}),
         "Vsn": bytes([1, 5, 5, 2, 5, 5]),
     }
-    packet = encode_message("alive", body), bytes([127, 192, 0, 0]), 9
-    to._require_open().core.receive([packet], time.monotonic_ns())
+    receive(to, encode_message("alive", body))
+
+
+def receive(to: gossip.Node, packet: bytes) -> None:
+    to._require_open().core.receive([(packet, bytes([127, 192, 0, 0]), 9)], time.monotonic_ns())
 
 
 async def settle(running: gossip.Node) -> None:

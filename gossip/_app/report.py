@@ -21,7 +21,7 @@ def describe_app(
     others = {member.name for member in app.node.alive()} - {app.local.name}
     return {
         "phase": "stopping" if stopping else _phase(app, features),
-        "unconnected": sorted(filter(app.runs_at, others - app.peers.keys())),
+        "unconnected": app.runners_among(others - app.peers.keys()),
         "failed": [(each.name, str(each.address), each.meta.hex()) for each in _failed(app)],
         "declared": {each.kind: found for each in features if (found := _describe(each, key))},
         "store": {} if app.store is None else app.store.status(),

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import pytest
 
+from bench.methods import rows
 from bench.reports.performance_page import SHOWN
 from bench.support import tables
 from bench.support.figures import COUNT_TOLERANCE, DECLARED, Figures, Limit
@@ -76,6 +77,14 @@ def test_only_counts_memory_the_core_and_the_readme_have_gates():
         decides = not figure.timed or is_core or figure.published is not None
         assert decides == bool(figure.gate or figure.is_count), name
         assert decides or not figure.target, name
+
+
+def test_each_public_method_has_a_row_in_the_benchmark_of_methods():
+    methods = rows.public_methods(is_blocking=False) | rows.public_methods(is_blocking=True)
+    timed = {*map(rows.method_of, rows.ROWS)}
+    assert sorted(methods - timed) == [], "add a call of each to bench/methods/rows.py"
+    assert sorted(timed - methods) == [], "delete these rows of bench/methods/rows.py"
+    assert sorted({*rows.GROWS, *rows.LONG} - {*rows.ROWS}) == [], "delete these reasons"
 
 
 def test_the_figures_that_the_manual_shows_exist():

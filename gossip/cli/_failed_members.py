@@ -9,16 +9,19 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Sequence
 from shlex import quote
+from typing import TYPE_CHECKING
 
 from gossip._admin import limits
 from gossip._admin.doctor import Finding
 from gossip._admin.reports import PoolMember
-from gossip._admin.workers import Worker, ask_worker
 from gossip._io.addresses import is_local
 from gossip._util.text import listed
 from gossip.cli._agentless_fallback import LocalPool
 from gossip.cli._rpc_client import duration
 from gossip.members import Member
+
+if TYPE_CHECKING:
+    from gossip._admin.workers import Worker
 
 
 async def ask_for_failed(pool: LocalPool, *, only_local: bool) -> list[PoolMember]:
@@ -26,6 +29,8 @@ async def ask_for_failed(pool: LocalPool, *, only_local: bool) -> list[PoolMembe
 
     Asks several nodes, because a node that started after a failure may not know about it.
     """
+    from gossip._admin.workers import ask_worker  # here, as `gossip members` rarely needs it
+
     live = await pool.as_seen_here(each for each in pool.members if each.status == "alive")
     local = [each for each in live if is_local(each.address.host)]
     asked = local if only_local else local + [each for each in live if each not in local]

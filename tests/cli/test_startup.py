@@ -94,3 +94,10 @@ print("importlib.metadata" in sys.modules)
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert done.stdout == "True\ngossip.cli.main\nFalse\n"
+
+
+@pytest.mark.parametrize("command", ["kv", "members", "event"])
+def test_a_short_command_imports_no_server_and_no_connections_between_members(command) -> None:
+    program = f"import sys, gossip.cli.{command}; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert not {"gossip.rpc.server", "gossip._link", "aiohttp"} & {*modules}

@@ -7,7 +7,7 @@ cached values, keys of a limit and entries of a presence. The members exist only
 for one real peer.
 
 A call's time is the processor time of the whole process, so it bounds how long the loop is held.
-Of nine calls, the median counts. Before each, a member and two records change, so that no call is
+Of nine calls, the fastest counts. Before each, a member and two records change, so that no call is
 answered by a cache that a running pool would not have.
 
 A method *grows* if it takes more than twice as long in the large pool, plus 0.15 ms for copying a

@@ -6,7 +6,6 @@ import asyncio
 import gc
 import logging
 from collections.abc import Coroutine
-from statistics import median
 from time import process_time
 from typing import Any, NamedTuple
 
@@ -51,7 +50,7 @@ async def _milliseconds(size: int, word: str, *, is_blocking: bool) -> dict[str,
                     began = process_time()
                     await result(row(s))
                     taken.append(process_time() - began)
-                found[name] = 1000 * median(taken)
+                found[name] = 1000 * min(taken)
     return found
 
 

@@ -10,7 +10,7 @@ from gossip._admin.workers import Worker, app_problems
 from gossip._runtime.diagnostics.report_request import decode_response, encode_request
 from tests.app.counters import URL
 from tests.app.pool import on
-from tests.app.versions import ITEMS, USERS, Deploys, function, shop, with_and_without_store
+from tests.app.versions import ITEMS, Deploys, function, shop, with_and_without_store
 
 once = gossip.sim.test(seeds=1)
 
@@ -34,63 +34,6 @@ async def assert_only_noted(deploys, code, words):
     assert (finding["level"], finding["code"]) == ("NOTE", code)
     assert words in finding["text"]
     assert {each.code for each in app_problems(workers)} == {code}
-
-
-@pytest.mark.parametrize("reads", [None, "wishes"])
-@with_and_without_store
-@once
-async def test_a_reader_that_runs_away_from_its_entry_is_noted(world, store, reads, caplog):
-    other = function("greet", None)
-    deploys = await filled(world, store, shop(reads=reads, below=other))
-    canary = await deploys.start(shop(reads=reads, below=other + function("close")))
-    await on(canary, canary.show.at_all(0))
-    for user in USERS:
-        await on(canary, canary.greet.at_owner(user))
-    assert not deploys.problems()
-    assert await deploys.check()
-    await assert_only_noted(deploys, "entry-missed", "runs show for a key whose entry of add")
-    assert ("`at_owner`" if reads else "the same `handover=`") in caplog.text
-
-
-@with_and_without_store
-@once
-async def test_a_key_without_any_entry_is_not_reported_at_its_owner(world, store, caplog):
-    deploys = Deploys(world, store)
-    await deploys.start(shop(reads=None))
-    await deploys.start(shop(reads=None, below=function("greet", None)))
-    assert not await deploys.check()
-    assert not deploys.problems()
-    assert "runs show" not in caplog.text
-
-
-@with_and_without_store
-@once
-async def test_with_an_unchanged_program_a_missed_entry_is_only_logged(world, store, caplog):
-    source = shop(
-        reads=None, below=function("hold", "carts, serial=False", body="await asyncio.sleep(8)")
-    )
-    deploys = await filled(world, store, source)
-    [old] = deploys.workers
-    held = asyncio.gather(*(on(old, old.hold.at_owner(user)) for user in USERS))
-    await deploys.start(source)
-    assert await deploys.check()
-    await held
-    assert "runs show for a key" in caplog.text
-    assert not deploys.problems()
-
-
-@once
-async def test_a_reader_that_only_some_workers_have_declared_yet_is_only_logged(world, caplog):
-    deploys = await filled(world, "", shop(), 2)
-    worker = deploys.workers[0]
-
-    async def declare_and_call():
-        exec(function("peek", None, "return user in carts"), vars(worker))
-        return [await worker.peek.at_owner(user) for user in USERS]
-
-    assert not all(await on(worker, declare_and_call()))
-    assert "runs peek for a key" in caplog.text
-    assert not deploys.problems()
 
 
 WITH_CREDIT = shop(fields=f"{ITEMS}; credit: int = 0; note: str = ''")

@@ -183,7 +183,7 @@ async def test_without_serial_the_deploy_that_removes_a_lock_loses_changes(world
 @with_and_without_store
 @story_test()
 async def test_the_deploy_of_an_unchanged_program_adds_no_problem(world, store):
-    assert not (await shipped(world, store, shop(reads=None), shop(reads=None))).problems()
+    assert not (await shipped(world, store, shop(), shop())).problems()
 
 
 @with_and_without_store

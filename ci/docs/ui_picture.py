@@ -49,7 +49,7 @@ async def pool(members: int = 12) -> AsyncIterator[tuple[Server, list[Services]]
 
 async def main(place: str) -> None:
     async with pool() as (server, services), new_tab(place) as tab:
-        measured = services[0].node._measured_rtt
+        measured = services[0].node._serf.measured_rtt
         await until(lambda: all(measured(each.node.name) for each in services[1:]))
         services[0].node.send_event("deploy", b"web v2")
         services[5].report("mailer", "warning", "412 mails wait")

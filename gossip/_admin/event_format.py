@@ -14,7 +14,7 @@ from typing import Any
 import gossip
 from gossip._admin.reports import status_of_json
 from gossip._serf.tags import decode_tags
-from gossip._util.jsonable import Jsonable, decode_printable
+from gossip._util.jsonable import Jsonable, decode_printable, json_fields
 from gossip._util.text import printable
 from gossip.consul import read_event
 
@@ -41,7 +41,7 @@ def to_json(value: object) -> Json:
             return [to_json(item) for item in value]
     if not isinstance(value, Jsonable):
         raise TypeError(f"{type(value).__name__} has no JSON form")
-    return {name: to_json(each) for name, each in value._json_fields().items()}
+    return {name: to_json(each) for name, each in json_fields(value).items()}
 
 
 def event_to_json(event: gossip.Event) -> dict[str, Json]:

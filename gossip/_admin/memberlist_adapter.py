@@ -11,19 +11,17 @@ class MemberlistAdapter:
     """A `Node` look-alike without tags or coordinates. Serf-only operations raise StateError."""
 
     def __init__(self, member: gossip.Memberlist) -> None:
-        self._member = member
-        self._driver = member._driver
+        self.memberlist = member
         self.tags: dict[str, str] = {}
 
     def __getattr__(self, name: str) -> Any:
         if not hasattr(gossip.Memberlist, name):
             raise gossip.StateError("this agent is a bare memberlist member, which cannot do that")
-        return getattr(self._member, name)
+        return getattr(self.memberlist, name)
 
     async def join(self, *seeds: str, replay: bool) -> gossip.JoinReport:
-        return await self._member.join(*seeds)
+        return await self.memberlist.join(*seeds)
 
     def coordinate(self, _: str) -> None: ...
-    def _measured_rtt(self, _: str) -> None: ...
     async def ask_members(self, *_: str, **__: object) -> dict[str, gossip.Testimony]:
         return {}

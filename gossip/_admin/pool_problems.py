@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 import gossip
+from gossip import _internal
 from gossip._admin.why import format_time
 from gossip._io.tcp_probe import probe_tcp
 
@@ -46,7 +47,7 @@ async def pool_problems(node: gossip.Node) -> Sequence[gossip.Problem]:
     ]
     return [
         *current,
-        *(node._serf.clock_problems() if isinstance(node, gossip.Node) else ()),
+        *(_internal.serf(node).clock_problems() if isinstance(node, gossip.Node) else ()),
         *_member_problems(node, now),
         *_descriptor_problems(now),
     ]

@@ -9,6 +9,7 @@ from shlex import quote
 from typing import Any
 
 import gossip
+from gossip import _internal
 from gossip._admin import limits
 from gossip._admin.doctor import connectivity_findings
 from gossip._admin.reports import Checkup, PoolMember, Why, status_of
@@ -34,7 +35,7 @@ _FACT_TEXTS = {
 
 def pool_member(node: gossip.Node, member: gossip.Member) -> PoolMember:
     """Returns a member with its status age and RTT, which Serf does not report."""
-    rtt = node._measured_rtt(member.name)
+    rtt = _internal.serf(node).measured_rtt(member.name) if isinstance(node, gossip.Node) else None
     return PoolMember(member, max(0.0, time.monotonic() - member.since), rtt)
 
 

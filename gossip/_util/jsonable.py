@@ -24,12 +24,14 @@ class Jsonable:
         Bytes become a string if they are printable UTF-8, otherwise `{"$hex": "ff80"}`. An address
         becomes "host:port". Fields that mean nothing outside this process are omitted.
         """
-        return {name: to_jsonable(value) for name, value in self._json_fields().items()}
+        return {name: to_jsonable(value) for name, value in json_fields(self).items()}
 
-    def _json_fields(self) -> dict[str, Any]:
-        names = (field.name for field in fields(self))  # type: ignore[arg-type]
-        values = ((name, getattr(self, name)) for name in names if name not in self._omitted_fields)
-        return {name: value for name, value in values if name not in self._only_if_true or value}
+
+def json_fields(value: Jsonable) -> dict[str, Any]:
+    """The fields that belong in the JSON form, not yet converted."""
+    names = (field.name for field in fields(value))  # type: ignore[arg-type]
+    values = ((name, getattr(value, name)) for name in names if name not in value._omitted_fields)
+    return {name: each for name, each in values if name not in value._only_if_true or each}
 
 
 def to_jsonable(value: object) -> Any:

@@ -7,6 +7,7 @@ import logging
 from contextlib import suppress
 
 import gossip
+from gossip import _internal
 
 _log = logging.getLogger("gossip")
 
@@ -24,6 +25,6 @@ async def rejoin_when_alone(node: gossip.Memberlist) -> None:
         await asyncio.sleep(config.retry_join)
         with suppress(gossip.GossipError):  # the node is closing
             if node.joined and len(node.alive()) == 1:
-                report = await node._rejoin()
+                report = await _internal.rejoin(node)
                 if report.reached:
                     _log.info("%s: was alone, and joined again through its seeds", node.name)

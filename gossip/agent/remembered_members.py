@@ -17,6 +17,7 @@ from hashlib import sha256
 from pathlib import Path
 
 import gossip
+from gossip import _internal
 from gossip._io.files import on_disk, replace_file
 from gossip._io.limits import DISK_END_SECONDS
 from gossip._io.randomness import rng
@@ -42,7 +43,7 @@ class RememberedMembers:
     """The members that one node of an agent knew when a signal stopped the agent."""
 
     def __init__(self, context: Context, node: gossip.Node, file_name: str) -> None:
-        self._context, self._node, self._join = context, node, node._retry_join
+        self._context, self._node, self._join = context, node, _internal.retry_join(node)
         self._path = Path(context.config.data_dir or "").expanduser() / file_name
         self._is_on = context.given.get("rejoin_after_leave", True)
         self._is_on = self._is_on and not node.config.rejoin_after_leave  # the snapshot has them

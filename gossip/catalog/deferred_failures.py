@@ -47,10 +47,10 @@ class DeferredFailures:
             return
         if not isinstance(event, MEMBER_EVENTS):  # a snapshot of all members
             self.cancel_all()
-            catalog._unconfirmed.clear()
+            catalog.unconfirmed.clear()
         elif not isinstance(event, gossip.StabilityChanged):  # it can follow a failure
             self._cancel(event.member.name)
-            catalog._unconfirmed.discard(event.member.name)
+            catalog.unconfirmed.discard(event.member.name)
             if isinstance(event, gossip.MemberFailed):
                 seconds = self._delay(catalog, event)
                 if seconds:
@@ -85,7 +85,7 @@ class DeferredFailures:
         name = event.member.name
         self._defer(catalog, event, REJOIN_SECONDS)
         if not (event.process_ended and catalog.grace(name)):
-            catalog._unconfirmed.add(name)
+            catalog.unconfirmed.add(name)
             self._apply(catalog, gossip.MemberSilent(event.member, self._node.name))
 
     def _defer(self, catalog: Catalog, event: gossip.MemberFailed, seconds: float) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 import gossip
+from gossip import _internal
 from gossip.catalog.records import SERVICE, Health, Instance, is_marked_replaced, worst
 from gossip.catalog.table import Catalog, of_service
 from gossip.records import Change, RecordChanged, RecordDeleted
@@ -68,8 +69,8 @@ class ReplacedInstances:
             copy.timer.cancel()
 
     def _add(self, catalog: Catalog, key: tuple[str, str]) -> None:
-        instance = catalog._instance(*key) if catalog.service(*key) else None
-        catalog._drop_service(*key)
+        instance = catalog.instance(*key) if catalog.service(*key) else None
+        catalog.drop_service(*key)
         if instance is None:
             return
         if key in self._copies:
@@ -79,15 +80,15 @@ class ReplacedInstances:
         instance = Instance(instance.service, host, (*host.own_checks, *instance.checks[1:]))
         if instance.status is Health.CRITICAL:
             return
-        loop = self._node._require_open().loop
+        loop = _internal.require_open(self._node).loop
         timer = loop.call_later(REPLACEMENT_SECONDS, self._expire, catalog, key)
         self._copies[key] = _Copy(instance, self._generation_of(instance.node), timer)
-        catalog._add_replaced(instance)
+        catalog.add_replaced(instance)
 
     def _remove(self, catalog: Catalog, key: tuple[str, str]) -> None:
         copy = self._copies.pop(key)
         copy.timer.cancel()
-        catalog._remove_replaced(copy.instance)
+        catalog.remove_replaced(copy.instance)
 
     def _expire(self, catalog: Catalog, key: tuple[str, str]) -> None:
         self._remove(catalog, key)
@@ -108,7 +109,7 @@ def _has_successor(catalog: Catalog, replaced: Instance) -> bool:
     topic = of_service(replaced.name)
     if topic not in catalog.touched:
         return False
-    running = [each for each in catalog._registered(topic) if not each.host.failed]
+    running = [each for each in catalog.registered(topic) if not each.host.failed]
     return any((each.address, each.port) == (replaced.address, replaced.port) for each in running)
 
 

@@ -49,7 +49,8 @@ class _Routing(ABC):
         self._transport = transport_class(verify=settings["ssl_context"])
         if not hasattr(self._transport, "_pool"):  # httpx would look the service up in DNS
             raise ImportError(f"gossip does not support {httpx.__name__} {httpx.__version__}")
-        self._transport._pool = router_class(self._library, balancer, settings)
+        router = router_class(self._library, balancer, settings)
+        self._transport._pool = router  # noqa: SLF001  httpx takes no pool as an argument
 
     @abstractmethod
     def _classes(self) -> tuple[Any, type[SyncRouter | AsyncRouter]]:

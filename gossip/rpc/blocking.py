@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Mapping, Sequence
-from typing import Any, Generic, Self, TypeVar
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from typing import Any, Generic, Self, TypeVar, cast
 
 from gossip import Coordinate
 from gossip._admin.reports import Checkup, PoolMember, Why
@@ -23,8 +23,10 @@ T = TypeVar("T")
 class Stream(Generic[T]):
     """An iterator over events, responses or log lines from an agent; see `gossip.rpc.Stream`."""
 
-    def __init__(self, owner: Client, twin: client.Stream[T]) -> None:
-        self._owner = owner
+    def __init__(
+        self, wait: Callable[[Coroutine[Any, Any, Any]], Any], twin: client.Stream[T]
+    ) -> None:
+        self._wait = wait
         self._async = twin
 
     @property
@@ -36,12 +38,12 @@ class Stream(Generic[T]):
 
     def __next__(self) -> T:
         try:
-            return self._owner._wait(self._async.__anext__())
+            return cast(T, self._wait(self._async.__anext__()))
         except StopAsyncIteration:
             raise StopIteration from None
 
     def close(self) -> None:
-        self._owner._wait(self._async.close())
+        self._wait(self._async.close())
 
 
 @documented_by(client.Client)
@@ -151,16 +153,16 @@ class Client:
             relay_factor=relay_factor,
             timeout=timeout,
         )
-        return Stream(self, self._wait(request))
+        return Stream(self._wait, self._wait(request))
 
     def events(self, *wanted: str) -> Stream[StreamEvent]:
-        return Stream(self, self._wait(self._async.events(*wanted)))
+        return Stream(self._wait, self._wait(self._async.events(*wanted)))
 
     def respond(self, query: AgentQuery, payload: bytes) -> None:
         self._wait(self._async.respond(query, payload))
 
     def monitor(self, level: str = "INFO") -> Stream[str]:
-        return Stream(self, self._wait(self._async.monitor(level)))
+        return Stream(self._wait, self._wait(self._async.monitor(level)))
 
     def install_key(self, key: str) -> KeyCounts:
         return self._wait(self._async.install_key(key))
@@ -196,4 +198,4 @@ class Client:
         return self._wait(self._async.ask(question, **given))
 
     def watch(self, *kinds: str) -> Stream[AgentEvent]:
-        return Stream(self, self._wait(self._async.watch(*kinds)))
+        return Stream(self._wait, self._wait(self._async.watch(*kinds)))

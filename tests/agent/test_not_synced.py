@@ -119,7 +119,7 @@ async def test_an_explicit_default_of_allow_applies():
 @pytest.mark.parametrize(("leader", "status"), [("", 500), ("other", 404)])
 async def test_only_a_raft_group_with_a_leader_reports_a_missing_key(leader, status):
     async with agent() as new:
-        keys = SimpleNamespace(_read_encoded=AsyncMock(return_value=([], 1)))
+        keys = SimpleNamespace(read_encoded=AsyncMock(return_value=([], 1)))
         new.context.group = SimpleNamespace(kv=keys, status=SimpleNamespace(leader=leader))
         assert (await new.ask("kv/x?stale")).status == status
 
@@ -162,7 +162,7 @@ async def test_a_state_file_counts_only_after_a_sync(tmp_path):
     for _ in range(2):
         async with agent(state_path=file) as new:
             assert await answers(new) == (404, True)
-            assert new.context.catalog._readiness.state() is PoolData.CUT_OFF
+            assert new.context.catalog._parts.readiness.state() is PoolData.CUT_OFF
 
 
 @pytest.mark.parametrize("change", ["PRAGMA user_version = 0", "UPDATE written SET at = at - 1"])

@@ -121,9 +121,9 @@ async def test_it_joins_each_part_of_a_pool_that_was_switched_off(tmp_path):
 async def test_an_agent_whose_members_were_replaced_is_in_its_pool(tmp_path):
     await remember_other(tmp_path, seeds=())
     async with node("new", bind=THIRD) as new, agent_context(tmp_path, ()) as context:
-        assert context.catalog._readiness.state() is PoolData.CUT_OFF
+        assert context.catalog._parts.readiness.state() is PoolData.CUT_OFF
         await new.join(str(context.node.address))
-        await until(lambda: context.catalog._readiness.state() is PoolData.CURRENT)
+        await until(lambda: context.catalog._parts.readiness.state() is PoolData.CURRENT)
 
 
 async def test_live_members_are_remembered_before_missing_ones(tmp_path, monkeypatch):
@@ -139,7 +139,7 @@ async def test_the_only_machine_is_not_cut_off_without_its_former_workers(tmp_pa
     async with node("worker", bind=f"{own_loopback()}:0") as worker, agent(tmp_path, ()) as member:
         await member.join(str(worker.address))
     async with agent_context(tmp_path, ()) as context:
-        assert context.catalog._readiness.state() is PoolData.CURRENT
+        assert context.catalog._parts.readiness.state() is PoolData.CURRENT
 
 
 async def test_a_member_is_forgotten_once_another_member_has_its_address(tmp_path):

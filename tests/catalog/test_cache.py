@@ -54,7 +54,7 @@ async def something_happens(services: Services, rng: random.Random) -> None:
         case 8:
             shared["unrelated"] = rng.randbytes(4)
         case _:
-            services._failures.handle_event(services.look(), something_of_a_member(rng))
+            services._tracker.failures.handle_event(services.look(), something_of_a_member(rng))
 
 
 def something_of_a_member(rng: random.Random) -> gossip.Event:

@@ -173,9 +173,11 @@ async def test_a_node_that_is_cut_off_goes_on_with_what_it_knew(monkeypatch) -> 
             await until(a, "web", ["b"], passing=True)
             monkeypatch.setattr(gossip.Node, "isolated", True)
             await b.close()
-            await waiting.until(lambda: a._failures.by_name)
+            await waiting.until(lambda: a._tracker.failures.by_name)
             await until(a, "web", ["b"], passing=True)
-            a._failures.handle_event(a.look(), gossip.IsolationEnded(7.0))  # and nobody is back
+            a._tracker.failures.handle_event(
+                a.look(), gossip.IsolationEnded(7.0)
+            )  # and nobody is back
             await until(a, "web", [], passing=True)
 
 

@@ -16,10 +16,10 @@ from tests.support.waiting import until as eventually
 async def test_only_a_change_of_the_service_itself_drops_its_results():
     async with services("a") as a:
         await a.register("web", port=80)
-        before = discovery.compute_choice(a, "web", None, False)
+        before = discovery.compute_choice(a._tracker, a.find, "web", None, False)
         a.node.state["unrelated"] = b"1"
         await a.register("db")
-        assert discovery.compute_choice(a, "web", None, False) is before
+        assert discovery.compute_choice(a._tracker, a.find, "web", None, False) is before
         await a.register("web", port=81)
         assert a.pick("web").port == 81
 
@@ -30,7 +30,7 @@ async def test_members_without_services_cost_nothing_until_all_nodes_are_listed(
         receive(a.node, alive(0), alive(1), claim("dead", 1, 1))
         await eventually(lambda: not a.node._driver.core.waiting)
         assert len(a.find("web")) == 1
-        assert [host.name for host in a._current().hosts()] == ["a"]
+        assert [host.name for host in a._tracker.current().hosts()] == ["a"]
         listed = [(host.name, host.failed) for host in a.look().hosts()]
         assert listed == [("a", False), ("m0", False), ("m1", True)]
         receive(a.node, alive(2))
@@ -58,7 +58,7 @@ async def test_existing_records_are_read_over_many_turns_and_a_find_meanwhile_ge
         late = Services(a.node)
         entering = asyncio.create_task(late.__aenter__())
         await asyncio.sleep(0)
-        assert 0 < len(late._catalog.find("web")) < count
+        assert 0 < len(late._tracker.catalog.find("web")) < count
         assert late.find("web") == a.find("web")
         await (await entering).close()
 

@@ -155,7 +155,7 @@ async def test_threads_and_loops_share_one_catalog_if_the_node_is_blocked(monkey
 
         def choose(number):
             if number % 2:
-                asyncio.run(worker.services._routes.lookup.load())
+                asyncio.run(worker.services._parts.states.routes.lookup.load())
             with next(Balancer(worker.services).attempts("s7")) as attempt:
                 return attempt.address.port
 
@@ -164,12 +164,12 @@ async def test_threads_and_loops_share_one_catalog_if_the_node_is_blocked(monkey
         with ThreadPoolExecutor(8) as threads:
             assert set(threads.map(choose, range(8))) == {worker.port}
         assert worker.read == INSTANCES
-        await until(lambda: not worker.services._routes.lookup._is_blocked())
+        await until(lambda: not worker.services._parts.states.routes.lookup._is_blocked())
 
 
 async def test_a_thread_waits_for_as_long_as_the_load_proceeds(monkeypatch):
     async with web_worker(monkeypatch) as worker:
-        wait, finder = lookup.LoopCall.wait, worker.services._routes.lookup
+        wait, finder = lookup.LoopCall.wait, worker.services._parts.states.routes.lookup
 
         def expire_after_each_step(call, seconds):
             before = finder._load_progress()

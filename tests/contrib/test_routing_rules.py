@@ -145,7 +145,7 @@ async def test_neither_a_waiting_request_nor_an_idle_client_polls(world, kind, m
         assert (await site.send("GET", "/sleep/20")).result == 200
         await asyncio.sleep(20)
         assert checks == []
-        assert site.services._routes.listeners == {}
+        assert site.services._parts.states.routes.listeners == {}
 
 
 @gossip.sim.test(seeds=1)

@@ -93,7 +93,7 @@ async def test_a_lookup_beside_a_blocked_loop_finds_a_replaced_worker_once(world
     if has_left:
         await world.stop(old.host)
     await asyncio.sleep(1)
-    found = Lookup(caller.services, bool)._find_in_snapshot(Query("web", None))
+    found = Lookup(caller.services._tracker, bool)._find_in_snapshot(Query("web", None))
     assert [(each.members, each.weight) for each in found.targets] == [(("old",), 1)]
 
 

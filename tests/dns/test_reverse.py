@@ -30,7 +30,7 @@ def test_a_reverse_lookup_parses_and_builds_only_what_matches(form):
     pool = Pool({f"s{number}": [Instance("a", form.format(number))] for number in range(200)})
     with python_calls() as called:
         assert names_at(pool, form.format(7)) == ["s7.service"]
-    assert called.count("Catalog._instance") == 1
+    assert called.count("Catalog.instance") == 1
     assert called.count("_address") <= 2
 
 
@@ -66,7 +66,7 @@ def test_a_reverse_lookup_prefers_a_node_and_follows_a_moved_instance():
 
 def test_a_reverse_lookup_finds_a_replaced_worker_whose_node_has_left():
     pool = Pool({"web": [Instance("b")]})
-    pool.catalog._add_replaced(*pool.catalog.find("web"))
+    pool.catalog.add_replaced(*pool.catalog.find("web"))
     pool.catalog.forget("b")
     pool.catalog.put_member(
         gossip.Member("b", gossip.Address("127.0.0.2", 7946), status=gossip.Status.LEFT)

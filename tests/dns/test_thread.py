@@ -131,7 +131,9 @@ async def test_a_change_that_the_core_does_not_count_ends_the_old_answer():
         await b.register("web", address="10.0.0.2")
         await until(a, "web", ["a", "b"], passing=True)
         assert hosts(await client.repeated()) == [1, 2]
-        a._apply_event(a.look(), gossip.MemberSilent(replace(a.node.member("b"), silent=True), "a"))
+        a._tracker._apply_event(
+            a.look(), gossip.MemberSilent(replace(a.node.member("b"), silent=True), "a")
+        )
         assert client.without_the_loop() is None
         assert hosts(await client.later()) == [1]
 

@@ -117,7 +117,7 @@ async def test_a_gateway_reaches_an_instance_whose_agent_has_stopped() -> None:
             await stack.enter_async_context(proxy(b, "db", local=local))
             await until(lambda: a.context.catalog.look().takers("db", passing=True))
             assert await answer_to(gate.wan, first_message()) == b"\x16\x03"
-        await until(lambda: not gate._watched["db"]._healthy)
+        await until(lambda: not gate._watched["db"].healthy)
         assert await answer_to(gate.wan, first_message()) == b"\x16\x03"
 
 

@@ -306,8 +306,8 @@ async def test_calls_are_spread_by_weight() -> None:
         proxy(a, "db", local=heavy, weight=9),
         proxy(a, "web", "db") as web,
     ):
-        assert sorted(each.weight for each in web._upstreams.instances[DB]._healthy) == [1, 9]
-        assert all(each.distance < 0.001 for each in web._upstreams.instances[DB]._healthy)
+        assert sorted(each.weight for each in web._upstreams.instances[DB].healthy) == [1, 9]
+        assert all(each.distance < 0.001 for each in web._upstreams.instances[DB].healthy)
         seen = set()
         while seen != {b"light", b"heavy"}:
             seen.add(await said(web.upstreams["db"], b""))
@@ -492,7 +492,7 @@ async def test_a_warning_only_changes_the_weight() -> None:
     async with agent() as a, program() as local, proxy(a, "db", local=local, weight=9):
         await a.ask("agent/check/register", {"Name": "disk", "TTL": "1h", "Status": "warning"})
         async with proxy(a, "web", "db") as web:
-            assert [each.weight for each in web._upstreams.instances[DB]._healthy] == [1]
+            assert [each.weight for each in web._upstreams.instances[DB].healthy] == [1]
             assert await said(web.upstreams["db"]) == b"hi"
 
 

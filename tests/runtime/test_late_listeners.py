@@ -91,7 +91,7 @@ async def test_late_listeners_do_not_get_the_last_update_of_a_member_that_has_le
         assert [each.name for each in catalog.hosts()] == ["a", "m0"]
         for each in events, delayed:
             assert [type(event) for event in queued(each)] == [gossip.MembersSnapshot]
-        services._stop()
+        services._tracker.stop()
 
 
 async def test_wait_for_does_not_count_a_member_that_left_before_the_call():

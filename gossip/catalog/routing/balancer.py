@@ -110,12 +110,12 @@ class Balancer:
         if (state := states.get(name, tag)) is None:
             raise _no_instance(states.routes, Query(name, tag))
         request = Request(state, repeat, key, self._patience)
-        if (endpoint := kind._choose_first(request)) is None:
+        if (endpoint := kind.choose_first(request)) is None:
             raise _no_instance(states.routes, state.query)
         while endpoint is not None:
             attempt = kind(request, endpoint)
             yield attempt
-            endpoint = attempt._next
+            endpoint = attempt.next_endpoint
 
 
 def _no_instance(routes: Routes, query: Query) -> NoInstanceError:
@@ -128,7 +128,7 @@ def _no_instance(routes: Routes, query: Query) -> NoInstanceError:
 
 
 def _states_of(services: object) -> ServiceStates:
-    states = getattr(getattr(services, "_async", services), "_service_states", None)
+    states = services._parts.states if hasattr(services, "_parts") else None
     if not isinstance(states, ServiceStates):
         raise gossip.WrongTypeError(f"expected a gossip.catalog.Services, not {services!r}")
     return states

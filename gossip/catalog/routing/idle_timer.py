@@ -9,6 +9,7 @@ from typing import Protocol
 from weakref import WeakSet
 
 import gossip
+from gossip import _internal
 
 IDLE_SECONDS = 30.0
 """How long connections stay open without a request, and the interval of the timer."""
@@ -31,7 +32,7 @@ class IdleTimer:
     def watch(self, pools: HasConnections) -> None:
         """Thread-safe."""
         with suppress(gossip.StateError, RuntimeError):  # the node or its loop is closed
-            loop = self._node._require_open().loop
+            loop = _internal.require_open(self._node).loop
             loop.call_soon_threadsafe(self._add, pools, context=self._context.copy())
 
     def _add(self, pools: HasConnections) -> None:

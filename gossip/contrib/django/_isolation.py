@@ -42,8 +42,8 @@ def isolated() -> Iterator[None]:
         yield
     finally:
         _in_each_app(_restore, before)
-        for storage in getattr(sys.modules.get("gossip.contrib.limits"), "_apps", {}).values():
-            storage.forget_last_hit()
+        if limits := sys.modules.get("gossip.contrib.limits"):
+            limits.forget_last_hits()
 
 
 def _in_each_app(step: Callable[..., None], before: dict[object, Any]) -> None:
@@ -56,7 +56,7 @@ def _in_each_app(step: Callable[..., None], before: dict[object, Any]) -> None:
 def _save(run: RunningApp, before: dict[object, Any]) -> None:
     for feature in run.features.values():
         if isinstance(feature, Caches):
-            before.update({store: dict(store.entries) for store in feature._all_stores()})
+            before.update({store: dict(store.entries) for store in feature.all_stores()})
         elif isinstance(feature, RateLimits):
             feature.limiter.mark_all_changed(now := clock.monotonic_ns())
             position, rows = feature.limiter.export_changes(0, now)
@@ -70,7 +70,7 @@ def _restore(run: RunningApp, before: dict[object, Any]) -> None:
     for feature in run.features.values():
         if isinstance(feature, Caches):
             # A value that the test has dropped stays dropped: its source may not be rolled back.
-            for store in feature._all_stores():
+            for store in feature.all_stores():
                 earlier = before.get(store, {})
                 kept = {key: e for key, e in store.entries.items() if earlier.get(key) is e}
                 store.clear()  # also discards the results of running loads

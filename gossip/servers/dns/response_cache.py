@@ -21,6 +21,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Any
 
+from gossip import _internal
 from gossip._io.gevent_compat import real_thread
 from gossip._io.native_thread import start_native_thread
 from gossip._native.dns import CLIENT_BYTES, Repeater, key_of
@@ -70,7 +71,7 @@ class CacheThread:
     ) -> None:
         self._services, self._family = services, datagrams.family
         self._get_view, self._resolve, self._readable = get_view, resolve, readable
-        self._core = services.node._require_loop_thread().core
+        self._core = _internal.require_loop_thread(services.node).core
         bits = random.SystemRandom().getrandbits
         self._repeater = Repeater(self._core, bits(64), bits(64))
         self._cache: dict[
@@ -98,11 +99,11 @@ class CacheThread:
             start_native_thread(thread, thread.name)
             self._loop.add_reader(self._miss_socket, readable)
             failed.pop_all()
-        services._listeners.append(self.invalidate)
+        services._parts.tracker.listeners.append(self.invalidate)
 
     def close(self) -> None:
         """Stops the thread."""
-        self._services._listeners.remove(self.invalidate)
+        self._services._parts.tracker.listeners.remove(self.invalidate)
         for handle in filter(None, (self._soon, self._lease_timer)):
             handle.cancel()
         if self._pid == os.getpid():  # a child shares the loop's selector with its parent

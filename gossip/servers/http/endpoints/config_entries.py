@@ -84,7 +84,7 @@ async def _replace(
         raise HTTPError(501, "cas is not supported for intentions: the last write wins")
     pool.desk.require_joined()  # or the intentions to remove are not known yet
     store, new = pool.calls.store, records_of(intentions)
-    read = partial(pool.calls.intentions._records_to, destination)
+    read = partial(pool.calls.intentions.records_to, destination)
     _renew_denials(pool.calls, new)
     stricter, looser = replacement_steps(read(), new)
     if store.is_atomic or not looser:

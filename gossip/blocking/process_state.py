@@ -61,6 +61,7 @@ class Placement(Enum):
     LIFESPAN_LOOP = auto()  # a lifespan starts it, on the application's loop
 
 
+_SERVING = Apps.SERVING  # each request asks, and Python 3.11 is slow to look up a member
 _WITHOUT_LIFESPAN = Placement.ANY, Placement.THREAD
 _NEEDS_THREAD = Placement.THREAD, Placement.LIFESPAN_THREAD
 
@@ -86,7 +87,7 @@ class ProcessState:
     @property
     def is_serving(self) -> bool:
         """Whether this process serves all apps."""
-        return self._apps.get(os.getpid()) is Apps.SERVING
+        return self._apps.get(os.getpid()) is _SERVING
 
     @property
     def has_lifespan(self) -> bool:

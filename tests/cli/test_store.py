@@ -4,17 +4,20 @@ import asyncio
 import json
 import os
 import shlex
+import shutil
 import signal
 import stat
 import subprocess
 import sys
 from contextlib import closing
+from hashlib import sha256
 
 import pytest
 from click.testing import CliRunner
 
 import gossip
-from gossip._store.rows import StoreError, Swap
+from gossip._store.copy import checksum
+from gossip._store.rows import Get, StoreError, Swap
 from gossip._store.sqlite import SQLite
 from gossip.cli.main import main
 from tests.support.manual import block
@@ -193,6 +196,52 @@ def test_the_manual_backs_up_a_running_store_to_a_private_file_and_restores_it(f
     assert files(tmp_path / "backup/monday") == {"store.db": 0o600}
     run_line(block("docs/store.md", "store copy /backup"))
     assert rows(tmp_path / "restored") == rows(folder)
+
+
+@pytest.mark.parametrize("part", [b"valice", b"alice", b"shop/entries"])
+def test_a_backup_with_one_changed_bit_is_not_copied(folder, tmp_path, part):
+    run("backup", saved := tmp_path / "saved")
+    data = (saved / "store.db").read_bytes()
+    (saved / "store.db").write_bytes(data.replace(part, part[:-1] + bytes([part[-1] ^ 1])))
+    assert "damaged backup" in run("copy", saved, tmp_path / "restored", code=1)
+    assert "damaged backup" in run("backup", tmp_path / "second", "--store", saved, code=1)
+    assert set(files(tmp_path)) == {"site", "saved"}
+
+
+def test_the_checksum_of_saved_backups_keeps_its_formula(tmp_path):
+    with closing(SQLite(str(tmp_path), True)) as engine:
+        engine.swap([Swap("/s", b"k", 0, 1, b"v", 2, 3)])
+        assert checksum(engine) == sha256(b"\x96\xa2/s\xc4\x01k\x01\xc4\x01v\x02\x03").hexdigest()
+
+
+@pytest.mark.parametrize("change", [(0, 9, b"new"), (1, 9, b"changed"), (1, 0, None)])
+def test_a_backup_that_has_served_as_a_store_is_copied_with_its_changes(tmp_path, change):
+    site, saved, key = tmp_path / "site", tmp_path / "saved", b"k" if change[0] else b"other"
+    with closing(SQLite(str(site), True)) as worker:
+        worker.swap([Swap("/s", b"k", 0, 1, b"v")])
+    run("backup", saved, "--store", site)
+    with closing(SQLite(str(saved), True)) as worker:
+        assert worker.swap([Swap("/s", key, *change)]) == [True]
+    run("copy", saved, tmp_path / "restored")
+    with closing(SQLite(str(tmp_path / "restored"), False)) as worker:
+        assert worker.get([Get("/s", key)])[0].value == change[2]
+
+
+def test_a_backup_is_refused_beside_the_log_of_a_crashed_store(folder, tmp_path):
+    before, saved, crashed = rows(folder), tmp_path / "saved", tmp_path / "crashed"
+    run("backup", saved)
+    run("list", "--store", saved)  # none of these may cost the backup its protection
+    run("copy", saved, tmp_path / "restored")
+    run("backup", saved, code=1)
+    with closing(SQLite(str(folder), True)) as worker:
+        worker.swap([Swap("shop/entries/site/%C3%A9", b"to undo", 0, 1, b"v")])
+        subprocess.run(["cp", "-r", folder, crashed], check=True)
+    shutil.copy(saved / "store.db", crashed)
+    with pytest.raises(gossip.ConfigError, match=r"delete store\.db-wal and store\.db-shm"):
+        rows(crashed)
+    for name in "store.db-wal", "store.db-shm":
+        (crashed / name).unlink()
+    assert rows(crashed) == before
 
 
 def test_a_backup_lacks_what_workers_write_after_its_start(folder, tmp_path, monkeypatch):

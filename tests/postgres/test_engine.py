@@ -7,6 +7,8 @@ import pytest
 
 from gossip._store import limits
 from gossip._store.postgres import PostgreSQL
+from gossip._store.rows import Get, Row, StoreError, Swap
+from tests.support.postgres import PASSWORD, Postgres
 from tests.support.store_suite import CHECKS, check_delete_all_beside_writes, run_check
 
 
@@ -34,7 +36,7 @@ def test_a_page_reads_only_its_rows_in_a_table_without_statistics(
         )
         query, plans = engine._query, []
         engine._query = lambda sql, *given: (
-            plans.append(query(f"EXPLAIN ANALYZE {sql}", *given)) or []
+            plans.append(query(f"EXPLAIN ANALYZE {sql}", *given)) or query(sql, *given)
         )
         for space in "/r", "/s":
             for values in False, True:
@@ -50,3 +52,51 @@ def test_deleting_a_space_also_deletes_the_rows_that_change_meanwhile(
     with closing(PostgreSQL((pooler if is_pooled else postgres).url_of(database), True)) as engine:
         engine.prepare()
         check_delete_all_beside_writes(engine)
+
+
+READS = [
+    lambda engine: engine.get([Get("/s", b"k")])[0].value,
+    lambda engine: engine.scan("/s", b"", True)[0].value,
+    lambda engine: engine.scan("/s", b"", False)[0].version,
+    lambda engine: engine.spaces("/"),
+    lambda engine: engine.count("/s"),
+]
+ANSWERS = [b"v", b"v", 1, ["/s"], 1]
+
+
+def assert_each_read_raises(engine, text):
+    for read in READS:
+        with pytest.raises(StoreError, match=text):
+            read(engine)
+
+
+def test_rows_that_row_level_security_hides_are_not_taken_for_missing(postgres, database):
+    role = f"worker_of_{database}"
+    postgres.sql(
+        f"CREATE ROLE {role} LOGIN PASSWORD '{PASSWORD}'; GRANT CREATE ON SCHEMA public TO {role}",
+        database,
+    )
+    with closing(PostgreSQL(postgres.url_of(database, role), True)) as engine:
+        engine.prepare()
+        engine.swap([Swap("/s", b"k", 0, 1, b"v")])
+        postgres.sql(
+            "ALTER TABLE gossip_store ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY", database
+        )
+        assert_each_read_raises(engine, "row-level security")
+        postgres.sql("CREATE POLICY everything ON gossip_store USING (true)", database)
+        assert [read(engine) for read in READS] == ANSWERS
+        assert engine.get([Get("/s", b"missing")]) == [Row(b"missing")]
+        postgres.sql("TRUNCATE gossip_store", database)
+        assert_each_read_raises(engine, "was emptied")
+
+
+def test_a_read_that_a_proxy_sends_to_a_standby_raises(postgres, database):
+    with closing(PostgreSQL(postgres.url_of(database), True)) as engine:
+        engine.prepare()
+        engine.swap([Swap("/s", b"k", 0, 1, b"v")])
+    with (
+        Postgres(primary=postgres) as standby,
+        closing(PostgreSQL(standby.url_of(database), False)) as engine,
+    ):  # without `prepare`, whose check the proxy has sent to the primary
+        assert standby.sql("SELECT count(*) FROM gossip_store", database) == "2"
+        assert_each_read_raises(engine, "standby")

@@ -20,7 +20,12 @@ async def doctor(*arguments):
 
 @pytest.mark.parametrize(
     ("code", "level", "exit_codes"),
-    [("raft-folder", "NOTE", [0, 0]), ("voters", "WARN", [0, 1]), ("keys", "FAIL", [1, 1])],
+    [
+        ("raft-folder", "NOTE", [0, 0]),
+        ("voters", "WARN", [0, 1]),
+        ("zones", "WARN", [0, 0]),
+        ("keys", "FAIL", [1, 1]),
+    ],
 )
 async def test_strict_also_fails_for_a_warning(monkeypatch, code, level, exit_codes):
     async def problems(context):

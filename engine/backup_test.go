@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -157,5 +158,43 @@ func TestAPageCanBeLimitedToAPrefixAndToNames(t *testing.T) {
 	if err != nil || found.More || len(found.Rows) != 2 || found.Rows[1].Key != "b/1" ||
 		found.Rows[1].Value != nil {
 		t.Fatal(found, err)
+	}
+}
+
+func TestManySessionsComeInPagesThatFitIntoAFrame(t *testing.T) {
+	s, end := alone(t, t.TempDir())
+	defer end()
+	mustRequest(t, s, "write", command{Op: "set", Key: "key"})
+	const count = 3000
+	s.fsm.mu.Lock()
+	for n := range count { // JSON has six bytes for each character of this name
+		s.fsm.sessions[fmt.Sprint(n)] = session{consulSession: consulSession{Name: strings.Repeat("<", 400), Created: 1}}
+	}
+	s.fsm.mu.Unlock()
+	read := func(op string, q query) (found page) {
+		answer := mustRequest(t, s, op, q)
+		if err := json.Unmarshal([]byte(answer), &found); err != nil || len(answer) > frameMax/2 {
+			t.Fatal(op, err, len(answer))
+		}
+		return found
+	}
+	for op, rows := range map[string]int{"sessions": 0, "backup": 1} {
+		var all page
+		for after, more := "", true; more; after = all.Sessions[len(all.Sessions)-1].ID {
+			next := read(op, query{Backup: "b", SessionsAfter: &after})
+			all.Sessions, all.Rows, more = append(all.Sessions, next.Sessions...), append(all.Rows, next.Rows...), next.More
+		}
+		if len(all.Sessions) != count || len(all.Rows) != rows {
+			t.Fatal(op, len(all.Sessions), len(all.Rows))
+		}
+	}
+	if keys := read("backup", query{Backup: "k", KeysOnly: true}); len(keys.Rows) != 1 || keys.More {
+		t.Fatal(keys.Rows, keys.More)
+	}
+	if whole, _ := s.readPage(query{Backup: "w"}); len(whole.Sessions) != count {
+		t.Fatal("a client that asks for no page got", len(whole.Sessions))
+	}
+	if _, err := s.readPage(query{Backup: "of another leader", SessionsAfter: new("1")}); err == nil {
+		t.Fatal("a backup went on without its copy")
 	}
 }

@@ -37,6 +37,35 @@ func TestANewReplicaGetsLargeEntriesOverASlowLink(t *testing.T) {
 	})
 }
 
+func TestAStoppingVoterWaitsWhileTheCopyProgressesAndPollsTimeOut(t *testing.T) {
+	story(t, 1, 0, func(c *cluster) {
+		voter := c.lastLeader()
+		for range 8 {
+			c.require("a large write", voter.process().setLarge(200_000))
+		}
+		c.slowLinks(100*time.Millisecond, 0.6) // the entries take 28 s
+		spare := c.addMachine()
+		spare.boot()
+		c.await("a replica", 20*time.Second, func() bool { return len(voter.server().state().Servers) == 2 })
+		time.Sleep(3 * time.Second)
+		losePolls := func(share float64) {
+			c.changeLinks(func(from, _ *machine, l *link) {
+				if from == spare {
+					l.late[trafficOther], l.delay = share, 1000*time.Hour
+				}
+			})
+		}
+		losePolls(1)
+		c.work.Go(func() {
+			time.Sleep(18 * time.Second)
+			losePolls(0)
+		})
+		voter.shutDown()
+		c.work.Wait()
+		c.awaitWrite(spare, 30*time.Second)
+	})
+}
+
 func TestADistantClientRenewsItsSessionWhileItWritesAndReadsALargeValue(t *testing.T) {
 	story(t, 1, 0, func(c *cluster) {
 		client := c.addClient()

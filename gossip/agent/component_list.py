@@ -37,7 +37,7 @@ INNER_COMPONENTS: tuple[type[Component], ...] = (
     TagsFileComponent,
     RememberedMembersComponent,
     MetricsComponent,
-    RpcComponent,
+    RpcComponent,  # stops after Raft, because `gossip leave` waits for its connection to end
     CatalogComponent,
     KubernetesSyncComponent,
     ConnectCAComponent,

@@ -6,9 +6,12 @@ import signal
 from types import SimpleNamespace
 
 import pytest
+from click.testing import CliRunner
 
 from gossip.agent import lifecycle
 from gossip.agent.config.merge_sources import load_settings
+from gossip.cli.main import main
+from gossip.rpc.commands import Commands
 from tests.support.waiting import SECONDS_MAX
 
 pytestmark = pytest.mark.sockets(runs=1)
@@ -56,3 +59,28 @@ async def test_a_second_request_to_stop_lets_the_handover_end(monkeypatch, tmp_p
         stop(second)
         group.spare_is_ready.set()
     assert group.has_handed_over
+
+
+async def test_gossip_leave_returns_only_when_the_vote_has_moved(monkeypatch, tmp_path):
+    monkeypatch.setattr(lifecycle, "log_to_stderr", lambda *_: logging.NullHandler())
+    monkeypatch.setattr("gossip.consensus.Group", SlowGroup)
+    flags = {"bind": "127.0.0.1:0", "serve": "off", "raft": str(tmp_path)}
+    flags |= {"rpc_addr": "127.0.0.1:0", "http": "127.0.0.1:0"}
+    started, stats = asyncio.Event(), Commands._stats
+
+    async def end_the_handover_if_asked_during_it(*given):
+        if group.closing.is_set():
+            group.spare_is_ready.set()
+        return await stats(*given)
+
+    monkeypatch.setattr(Commands, "_stats", end_the_handover_if_asked_during_it)
+    agent = lifecycle.Agent(lambda: load_settings(flags, environment={}), reloads=False)
+    group = agent.context.group
+    async with asyncio.timeout(SECONDS_MAX), asyncio.TaskGroup() as tasks:
+        tasks.create_task(agent.run(lambda *_: started.set()))
+        await started.wait()
+        words = ["leave", f"--rpc-addr={agent.context.address_of('rpc_addr')}"]
+        done = await asyncio.to_thread(CliRunner().invoke, main, words)
+        result = done.exit_code, group.has_handed_over
+        group.spare_is_ready.set()
+    assert result == (0, True)

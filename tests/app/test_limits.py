@@ -317,7 +317,8 @@ async def test_overflow_counters_are_shared_and_survive_a_crash(world):
     pool = Pool(world, declare)
     a, b, c = await pool.add(3)
     world.network(loss=0.1)
-    full = b"".join(struct.pack("<4Q", key, 1, 1, 3 * SECOND) for key in range(1, 262_145))
+    series = a.limit._rate.tag << 48
+    full = b"".join(struct.pack("<4Q", key, series, 1, 3 * SECOND) for key in range(1, 262_145))
     for worker in a, b:
         limiter = worker.app._features.running(RateLimits).limiter
         limiter.import_rows(full, round(worker.node._driver.loop.time() * SECOND))

@@ -44,9 +44,9 @@ async def main(name, bind, store, *seeds):
         write(event="started")
         async for line in lines:
             command = json.loads(line)
-            if command["do"] == "fill":  # as 262,144 takes of a daily limit would
-                rows = array("Q", [0, 1, 1, 86_400 * 10**9]) * 262_144
-                rows[::4] = array("Q", range(1, 262_145))
+            if command["do"] == "fill":  # so that no limit gets a row
+                rows = array("Q", [0, 1, 1, 86_400 * 10**9]) * 786_432
+                rows[::4] = array("Q", range(1, 786_433))
                 limiter.import_rows(rows.tobytes(), time.monotonic_ns())
             elif command["do"] == "take":
                 for limit in ["short"] * 8 + ["long"]:

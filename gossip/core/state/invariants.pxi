@@ -12,7 +12,7 @@ cdef const char* keys_check_invariants(const record_t* top, const record_t** las
     if fault != NULL:
         return fault
     if last[0] != NULL and not sorts_after(
-            top, is_shared(last[0]), record_key(last[0]), last[0].index):
+            top, last[0].shared, record_key(last[0]), last[0].index):
         return b"the key tree is out of order"
     for side in range(2):
         if top.children[side] != NULL and top.children[side].rank > top.rank:

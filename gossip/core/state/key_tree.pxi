@@ -11,19 +11,15 @@ cdef struct key_range_t:
     bint shared                     # the shared records, or else those of all nodes
 
 
-cdef inline bint is_shared(const record_t* record) noexcept nogil:
-    return record.owner.name_len == 0
-
-
 cdef inline int range_compare(const record_t* record, const key_range_t* keys) noexcept nogil:
     """0 if the record is in the range, negative if it sorts before it, else positive."""
-    cdef int order = is_shared(record) - keys.shared
+    cdef int order = record.shared - keys.shared
     return order or slice_compare(slice_head(record_key(record), keys.prefix.len), keys.prefix)
 
 
 cdef inline bint sorts_after(const record_t* record, bint shared, slice_t key,
                              uint64_t index) noexcept nogil:
-    cdef int order = is_shared(record) - shared
+    cdef int order = record.shared - shared
     order = order or slice_compare(record_key(record), key)
     return order > 0 if order else record.index > index
 
@@ -33,9 +29,16 @@ cdef inline bint sorts_after(const record_t* record, bint shared, slice_t key,
 cdef inline int keys_side(const record_t* top, const record_t* record) noexcept nogil:
     """The child of `top` below which `record` belongs."""
     if planted(BUG_INDEX_STUCK) and top.index == record.index and slice_equal(
-            record_key(top), record_key(record)) and is_shared(top) == is_shared(record):
+            record_key(top), record_key(record)) and top.shared == record.shared:
         return <size_t>top < <size_t>record     # the simulator must find that bug, and not crash
-    return not sorts_after(top, is_shared(record), record_key(record), record.index)
+    return not sorts_after(top, record.shared, record_key(record), record.index)
+
+
+cdef inline void keys_prefetch(const record_t* record) noexcept nogil:
+    """In a large store, most of a search is the wait for memory."""
+    if record != NULL:
+        prefetch(&record.latest)
+        prefetch(record_key(record).ptr)
 
 
 cdef inline record_t* keys_summarize(record_t* top) noexcept nogil:
@@ -49,24 +52,33 @@ cdef inline record_t* keys_summarize(record_t* top) noexcept nogil:
     return top
 
 
-cdef record_t* keys_insert(record_t* top, record_t* record) noexcept nogil:
-    """Add the record with the highest index to a subtree, and return the subtree's new top."""
-    cdef record_t* child
-    cdef int side
+cdef void keys_split(record_t* top, const record_t* record, record_t** before,
+                     record_t** after) noexcept nogil:
+    """Divide a subtree into the records that sort before `record`, and those after it."""
     if top == NULL:
-        record.children[0] = record.children[1] = NULL
-        return keys_summarize(record)
-    side = keys_side(top, record)
-    child = keys_insert(top.children[side], record)
-    top.children[side] = child
-    top.latest = record.index
-    top.has_value |= child.has_value
-    if child.rank <= top.rank:
-        return top
-    child.has_value = top.has_value
-    top.children[side] = child.children[not side]
-    child.children[not side] = keys_summarize(top)
-    return child
+        before[0] = after[0] = NULL
+        return
+    if keys_side(top, record):
+        before[0] = top
+        keys_split(top.children[1], record, &top.children[1], after)
+    else:
+        after[0] = top
+        keys_split(top.children[0], record, before, &top.children[0])
+    keys_summarize(top)
+
+
+cdef void keys_insert(record_t** link, record_t* record) noexcept nogil:
+    """Add the record with the highest index to the tree at `link`."""
+    cdef record_t* top = link[0]
+    while top != NULL and top.rank >= record.rank:
+        keys_prefetch(top.children[0])
+        keys_prefetch(top.children[1])
+        top.latest = record.index
+        top.has_value |= record.kind == RECORD_VALUE
+        link = &top.children[keys_side(top, record)]
+        top = link[0]
+    keys_split(top, record, &record.children[0], &record.children[1])
+    link[0] = keys_summarize(record)
 
 
 cdef record_t* keys_join(record_t* left, record_t* right) noexcept nogil:

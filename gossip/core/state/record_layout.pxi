@@ -25,10 +25,11 @@ cdef struct record_t:
     record_t* before
     record_t* newer                 # in the change log, if the record is visible
     record_t* older
-    record_t* children[2]           # in the key tree, which has the records of the change log
-    uint64_t latest                 # the highest index in its subtree
-    uint64_t index                  # of its last change on this node; 0: hidden
     stamp_t stamp
+    uint64_t index                  # of its last change on this node; 0: hidden
+    # A search of the key tree reads only what follows, which is close to the key.
+    uint64_t latest                 # the highest index in its subtree
+    record_t* children[2]           # in the key tree, which has the records of the change log
     uint32_t rank                   # random; no child has a higher one
     uint32_t value_len
     uint16_t key_len
@@ -37,6 +38,7 @@ cdef struct record_t:
     uint8_t unconfirmed             # shared, written here, and no peer is known to have it
     uint8_t quiet                   # a tombstone that peers may have dropped; not in the checksums
     uint8_t has_value               # whether its subtree has a RECORD_VALUE
+    uint8_t shared                  # whether its owner has no name
     # Key and value follow.
 
 cdef struct owner_t:

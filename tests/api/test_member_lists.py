@@ -141,3 +141,17 @@ async def test_calls_with_a_small_answer_run_no_function_for_each_member():
             assert len(ring.replicas("key", 3)) == 3
         assert max(Counter(called).values()) < 100
         await node.close()
+
+
+async def test_an_event_reaches_its_reader_past_all_that_has_no_use_for_it():
+    async with serf_node("a", **QUIET) as node:
+        events = node.events(gossip.MemberJoined, gossip.UserEvent, snapshot=False)
+        with python_calls() as called:
+            receive(node, alive(1))
+            await events.get()
+        assert "Links._is_needed" not in called
+        with python_calls() as called:
+            node.send_event("deploy")
+            await events.get()
+        assert "EventLog.report" not in called
+        await node.close()

@@ -23,7 +23,6 @@ from gossip.catalog.records import Service, write_service
 
 QUIET = {
     "bind": "127.0.0.1:0",
-    "seeds": list,
     "topics": True,
     "probe_interval": 3600,
     "gossip_interval": 3600,

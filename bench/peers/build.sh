@@ -22,7 +22,7 @@ kinship() {
         cp ../../build/kinship/release/kinship-packets bin/
 }
 
-foca() {    # for `python -m bench.reports.ping_times`
+foca() {    # for `python -m bench.reports.ping_times` and `python -m bench.reports.beside_peers`
     cargo build --quiet --release --locked --manifest-path foca/Cargo.toml \
         --target-dir ../../build/foca &&
         cp ../../build/foca/release/foca-node bin/

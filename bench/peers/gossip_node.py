@@ -30,7 +30,8 @@ def configured(settings: dict[str, Any]) -> gossip.Memberlist:
         bind="127.0.0.1:0",
         key=bytes.fromhex(settings["key"]) if settings["key"] else None,
         label=settings["label"],
-        enable_compression=None if settings["compress"] else False,  # the default of each side
+        # With `compress`, each side has its default.
+        enable_compression=settings.get("always_compress", None if settings["compress"] else False),
         aead=settings.get("aead", "auto"),
         driver=settings.get("driver", "asyncio"),
         max_members=settings.get("max_members", 200_000),

@@ -73,7 +73,7 @@ class Agent:
     ) -> None:
         """Ours if there is no `consul`. `number` decides the ports. With `dev`, Consul writes
         nothing to disk, but indents its JSON. With `raft`, ours is a Raft group of one."""
-        self.http, self.dns, self.pool, rpc = range(
+        self.http, self.dns, self.pool, self.rpc = range(
             FIRST_PORT + 4 * number, FIRST_PORT + 4 * number + 4
         )
         self.folder = tempfile.TemporaryDirectory(dir="/dev/shm")  # our agent needs no disk either
@@ -84,7 +84,7 @@ class Agent:
                 http=self.http,
                 dns=self.dns,
                 pool=self.pool,
-                rpc=rpc,
+                rpc=self.rpc,
             )
             command = [
                 str(consul),
@@ -102,7 +102,7 @@ class Agent:
         else:
             command = [sys.executable, "-P", "-m", "gossip", "agent", "--name", name]
             command += ["--bind", f"{HOST}:{self.pool}", "--http", f"{HOST}:{self.http}"]
-            command += ["--dns", f"{HOST}:{self.dns}"]
+            command += ["--dns", f"{HOST}:{self.dns}", "--rpc-addr", f"{HOST}:{self.rpc}"]
             command += ["--join", f"{HOST}:{seed.pool}"] if seed else []
             command += ["--raft", f"{self.folder.name}/raft", "--raft-expect", "1"] if raft else []
         self._engines: list[int] = []

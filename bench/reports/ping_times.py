@@ -24,8 +24,7 @@ from statistics import median
 
 from bench.gates.bench_throughput import MEMBERS, WINDOW
 from bench.gates.bench_udp import LOAD, populated
-from bench.reports import performance_page
-from bench.support import children, lab, manual
+from bench.support import children, lab, manual, tables
 from bench.support.figures import rounded
 
 OURS = "gossip-core"
@@ -73,7 +72,7 @@ def measure(count: int) -> list[dict[str, float]]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--turns", type=int, default=21, help="each takes about a second")
-    parser.add_argument("--write", action="store_true", help="write the manual's table and chart")
+    parser.add_argument("--write", action="store_true", help="replace this processor's table")
     given = parser.parse_args()
     children.set_import_path()
     turns = measure(given.turns)
@@ -87,9 +86,8 @@ def main() -> None:
     text = manual.table(("node", "a ping and its ack", "pings a second", "over ours"), rows)
     print(text)
     if given.write:
-        manual.write("performance.md", "ping", text)
-        title = "Processor time of one ping and its ack, among 1,000 members"
-        performance_page.bars("default_ping", title, "us", times)
+        maker = "AMD" if "AMD" in tables.processor() else "Intel"
+        manual.write("performance.md", f"ping on {maker}", text)
 
 
 if __name__ == "__main__":

@@ -76,9 +76,9 @@ class Node:
         answer: dict[str, Any] = json.loads(line)
         return answer
 
-    def counters(self) -> dict[str, Any]:
+    def counters(self, line: str = "") -> dict[str, Any]:
         assert self._process.stdin is not None
-        self._process.stdin.write("\n")
+        self._process.stdin.write(f"{line}\n")
         self._process.stdin.flush()
         return self._answer()
 
@@ -162,9 +162,9 @@ def go(gogc: int = 100, **settings: Any) -> Node:
     return Node([GO, "node", text], GOMAXPROCS="1", GOGC=str(gogc))
 
 
-def foca() -> Node:
-    """foca 2.0.0, which knows 1,000 members."""
-    return Node([BIN / "foca-node", "node"])
+def foca(mode: str = "node") -> Node:
+    """foca 2.0.0, which knows 1,000 members. In the mode "busy" it always has news of them."""
+    return Node([BIN / "foca-node", mode])
 
 
 def foca_load(node: Node) -> bytes:

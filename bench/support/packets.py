@@ -135,7 +135,9 @@ def enveloped(
     return [envelope.encode(packet, crc=crc) for packet in packets]
 
 
-def push_pull(count: int, incarnation: int = 1) -> bytes:
+def push_pull(
+    count: int, incarnation: int = 1, metas: Sequence[bytes] = (META,), versions: object = VSN
+) -> bytes:
     """The state of a pool of this size, as sent by a node that is not a member of it."""
     header = encode_message("pushPull", {"Nodes": count, "UserStateLen": 0, "Join": False})
     nodes = [
@@ -145,10 +147,10 @@ def push_pull(count: int, incarnation: int = 1) -> bytes:
                 "Name": member(number),
                 "Addr": ADDRESS,
                 "Port": port(number),
-                "Meta": {"$hex": META.hex()},
+                "Meta": {"$hex": metas[number % len(metas)].hex()},
                 "Incarnation": incarnation,
                 "State": 0,
-                "Vsn": VSN,
+                "Vsn": versions,
             },
         )
         for number in range(1, count + 1)

@@ -28,11 +28,13 @@ HELD_BY_TESTS = {
 FIGURE = r"\b\d+(?:[,.]\d+)*(?: (?:[µm]?s|%)(?!\w))?"
 # The text before each of README's figures in docs/performance.md, in README's order.
 QUOTED = (
-    r"\| gossip-core \| [^|]* \| ",
-    r"\| foca \(Rust\) \| [^|]* \| ",
-    r"\| Go, no compression \| [^|]* \| ",
-    r"among 10,000 members \| ",
-    r"among 10,000 members \| [^|]*; p99 ",
+    *(
+        rf"(?s)ping on {maker}: begin.*?\| {node} \| [^|]* \| "
+        for node in ("gossip-core", r"foca \(Rust\)", "Go, no compression")
+        for maker in ("AMD", "Intel")
+    ),
+    r"the same, among 10,000 members \| ",
+    r"the same, among 10,000 members \| [^|]*; p99 ",
     r"an unused app inside[^|]* \| ",
     r"p99 latency of those requests[^|]* \| ",
     r"an unused app inside[^|]* \| [^|]*; ",

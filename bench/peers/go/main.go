@@ -3,6 +3,7 @@
 //
 // `memberlist-bench node SETTINGS` takes a JSON object and prints {"port": N}. After that every
 // line on standard input is answered with the node's counters; it ends with its input.
+// `memberlist-bench serf` is a node of Serf's library; see serf.go.
 // `memberlist-bench pool SETTINGS` runs many nodes; see pool.go.
 // `memberlist-bench queue`, `memberlist-bench codec` and `memberlist-bench swarm NODES` print one JSON
 // object.
@@ -18,11 +19,16 @@ import (
 func main() {
 	var result any
 	if len(os.Args) < 2 {
-		log.Fatal("a mode is missing: node, pool, queue, codec or swarm")
+		log.Fatal("a mode is missing: node, serf, pool, queue, codec or swarm")
 	}
 	switch os.Args[1] {
 	case "node":
 		if err := runNode(os.Args[2]); err != nil {
+			log.Fatal(err)
+		}
+		return
+	case "serf":
+		if err := runSerf(); err != nil {
 			log.Fatal(err)
 		}
 		return

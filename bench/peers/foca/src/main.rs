@@ -1,5 +1,6 @@
 //! `foca-node node` is a member of foca among 1,000, on a plain UDP socket. It prints its port, and
 //! ends with its standard input. `foca-node pings PORT` writes the blaster's load for that node.
+//! `foca-node busy` is the same member, but keeps its queue of updates full.
 
 use std::io::{Write, stdin, stdout};
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use foca::{
     Codec, Config, Foca, Header, Identity, Member, Message, NoCustomBroadcast, Notification,
-    PostcardCodec, Runtime, Timer,
+    PostcardCodec, Runtime, State, Timer,
 };
 use rand::{SeedableRng, rngs::SmallRng};
 
@@ -68,10 +69,11 @@ fn write_pings(port: u16) {
     }
 }
 
-fn run_node() {
+fn run_node(busy: bool) {
     let socket = UdpSocket::bind(at(0).0).unwrap();
     let port = socket.local_addr().unwrap().port();
-    let config = Config::new_lan(u32::from(MEMBERS).try_into().unwrap());
+    let mut config = Config::new_lan(u32::from(MEMBERS).try_into().unwrap());
+    config.max_transmissions = u8::MAX.try_into().unwrap(); // so that refills cost little
     let random = SmallRng::seed_from_u64(7);
     let mut node =
         Foca::<Id, _, _, NoCustomBroadcast>::new(at(port), config, random, PostcardCodec);
@@ -83,7 +85,14 @@ fn run_node() {
         std::process::exit(0)
     });
     let mut buffer = [0; 1500];
+    let mut incarnation = 0;
     while let Ok(size) = socket.recv(&mut buffer) {
+        if busy && node.updates_backlog() < usize::from(MEMBERS / 2) {
+            incarnation += 1;
+            let news = (0..MEMBERS)
+                .map(|number| Member::new(at(BLASTER_PORT + number), incarnation, State::Alive));
+            node.apply_many(news, true, Sender(&socket)).unwrap();
+        }
         node.handle_data(&buffer[..size], Sender(&socket)).unwrap();
     }
 }
@@ -91,8 +100,8 @@ fn run_node() {
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["node"] => run_node(),
+        [mode @ ("node" | "busy")] => run_node(mode == "busy"),
         ["pings", port] => write_pings(port.parse().unwrap()),
-        _ => panic!("usage: foca-node node | pings PORT"),
+        _ => panic!("usage: foca-node node | busy | pings PORT"),
     }
 }

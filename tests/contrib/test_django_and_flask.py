@@ -660,6 +660,31 @@ def test_a_drop_in_a_transaction_is_repeated_before_the_callbacks_of_the_program
 
 
 @pytest.mark.slow
+def test_an_awaited_drop_below_a_transaction_is_repeated_and_waits_for_no_thread(run):
+    program = """
+        from asgiref.sync import async_to_sync
+
+        def drop_on(loop):  # Django's thread waits for the drop
+            asyncio.run_coroutine_threadsafe(price.aio.drop(1), loop).result(60)
+
+        async def through_sync_code():
+            await sync_to_async(drop_on)(asyncio.get_running_loop())
+
+        async def directly():
+            await price.aio.drop(1)
+
+        before = 300
+        for cents, drop in (350, directly), (400, price.aio.clear):
+            with transaction.atomic():
+                save(cents, async_to_sync(drop))
+                assert price.get(1) == before
+            assert price.get(1) == (before := cents)
+        async_to_sync(through_sync_code)()
+    """
+    run(DJANGO, PRICES, program)
+
+
+@pytest.mark.slow
 def test_only_a_commit_repeats_a_drop_and_only_once_for_each_key(run):
     program = """
         save(350)

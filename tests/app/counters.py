@@ -14,7 +14,7 @@ KEYS = [f"k{number}" for number in range(40)]
 
 
 def counter(app, worker, *, store=URL, names=("count",), defaults=(), **options):
-    worker.settings = {"store": store} if store else {}
+    worker.settings = {"store": store or ""}
     worker.views = views = Counter(dict(defaults))
     for name in names:
 

@@ -14,7 +14,7 @@ once = gossip.sim.test(seeds=1)
 
 
 def coupons(app, worker, *, store=URL, initial=KEYS, value=50, **options):
-    worker.settings, worker.views = {"store": store}, dict.fromkeys(initial, value)
+    worker.settings, worker.views = {"store": store or ""}, dict.fromkeys(initial, value)
 
     @app.function(handover=worker.views, handover_type=dict[str, int], **options)
     async def spend(code: str, amount: int = 50) -> int:

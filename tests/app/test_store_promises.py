@@ -45,7 +45,7 @@ class Site(Pool):
 
     def _declare(self, app, worker):
         lists = {}
-        worker.settings = {"store": URL} if self.has_store else {}
+        worker.settings = {"store": URL if self.has_store else ""}
 
         @app.function(handover=lists, timeout=3, serial=False)
         async def act(key: str, kind: str, number: int) -> None:

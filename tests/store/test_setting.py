@@ -6,10 +6,12 @@ import sys
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
 import gossip
 from gossip._store.location import without_password
 from gossip.agent.config.merge_sources import load_settings
+from gossip.cli.main import main
 from tests.support.nodes import serf_node
 
 
@@ -81,16 +83,25 @@ def test_no_repr_shows_the_password(url):
     assert without_password(url) == "postgresql://db:5/site"
 
 
-@pytest.mark.parametrize(("value", "warns"), [("false", 2), ("None", 2), ("./false", 0)])
-async def test_a_word_that_looks_like_a_switch_is_a_folder_with_a_warning_at_each_start(
-    value, warns, tmp_path, monkeypatch, caplog
+@pytest.mark.parametrize("word", ["false", "None", "off"])
+async def test_a_folder_whose_name_looks_like_a_switch_opens_only_as_a_path(
+    word, tmp_path, monkeypatch
 ):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("GOSSIP_STORE", value)
-    for _ in range(2):
-        async with serf_node("a"):
-            assert (tmp_path / value / "store.db").exists()
-    assert caplog.text.count(f"is the name of a folder, {tmp_path / value}.") == warns
+    async with serf_node("a", store=f"./{word}"):
+        assert (tmp_path / word / "store.db").exists()
+    monkeypatch.setenv("GOSSIP_STORE", word)
+    with pytest.raises(gossip.ConfigError, match=f"for that folder, write {tmp_path / word}"):
+        await serf_node("a").start()
+
+
+async def test_off_means_no_store(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("GOSSIP_STORE", "off")
+    async with serf_node("a") as node:
+        assert node.config.store == ""
+    assert "off means no store" in CliRunner().invoke(main, ["store", "create"]).output
+    assert not [*tmp_path.iterdir()]
 
 
 async def test_a_missing_psycopg_is_named(monkeypatch):

@@ -1,0 +1,49 @@
+"""A worker that has lost the setting of its store does not take stored entries into memory."""
+
+import asyncio
+
+import gossip
+import gossip.sim
+from tests.app.counters import URL
+
+
+async def start(world, name, store, *, has_dict=True, serve=True):
+    """Returns "runs", or the text of the refusal."""
+    app, counts, outcome = gossip.App("test"), {}, []
+
+    async def count(key: str) -> int:
+        return counts.get(key, 0)
+
+    async def resize(picture: str) -> str:
+        return picture
+
+    app.function(handover=counts)(count) if has_dict else app.function()(resize)
+
+    async def program(name):
+        try:
+            async with gossip.Node(name, store=store) as node, app.run(node, serve=serve):
+                outcome.append("runs")
+                await asyncio.Event().wait()
+        except gossip.ConfigError as error:
+            outcome.append(str(error))
+
+    await world.run(program, name)
+    await world.until(lambda: outcome)
+    await asyncio.sleep(1)
+    return outcome[0]
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_worker_without_the_setting_is_refused_unless_it_takes_no_entries(world):
+    assert await start(world, "old", URL) == "runs"
+    assert "old has a store, and this worker has none" in await start(world, "new", None)
+    assert await start(world, "script", None, serve=False) == "runs"
+    assert await start(world, "plain", None, has_dict=False) == "runs"
+    assert "GOSSIP_STORE=off" in await start(world, "again", None)
+    assert await start(world, "meant", "off") == "runs"
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_old_worker_restarts_during_the_deploy_that_adds_the_store(world):
+    for name, store in ("old", None), ("new", URL), ("restarted", None):
+        assert await start(world, name, store) == "runs"

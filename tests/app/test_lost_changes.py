@@ -69,18 +69,12 @@ async def test_a_thread_fails_if_it_adds_a_key_of_another_worker(world, store):
     assert [*await errors_of(worker, at_once=False)] == lost != []
 
 
-@pytest.mark.parametrize(
-    "body",
-    [
-        "carts.setdefault(user + 100, Cart())",
-        f"{OTHER}; await asyncio.sleep(0); del carts[user + 100]",
-    ],
-    ids=["blank", "removed again"],
-)
+@pytest.mark.parametrize("then", ["", "; await asyncio.sleep(0); blank.items.append(1)"])
 @with_and_without_store
 @once
-async def test_an_added_entry_without_data_is_no_error(world, store, body):
-    assert not await errors_of(await worker_with(world, store, body))
+async def test_another_key_is_no_error_while_its_entry_is_blank(world, store, then):
+    worker = await worker_with(world, store, f"blank = carts.setdefault(user + 100, Cart()){then}")
+    assert len(await errors_of(worker)) == (len(USERS) if then else 0)
 
 
 @pytest.mark.parametrize(("head", "wait"), [("async def", "await asyncio"), ("def", "time")])
@@ -89,7 +83,7 @@ async def test_an_added_entry_without_data_is_no_error(world, store, body):
 async def test_a_call_is_not_blamed_for_a_background_task(world, store, head, wait):
     worker = await worker_with(world, store, f"{wait}.sleep(1)", head=head)
     call = on(worker, worker.change.at_owner(1))
-    await asyncio.sleep(0.5)
+    await world.until(lambda: worker.node.stats().apps["shop"]["function"]["change"]["running"])
     worker.carts[2] = worker.Cart(items=[1])
     await call
 

@@ -29,20 +29,25 @@ class LostChanges:
                 f"instead, as with {name}.clear() and {name}.update(...)"
             )
 
-    def unaccounted_keys(self, count: int, argument: object) -> list[object]:
-        """Of the keys that were added last, those that no other call can have added."""
+    def unaccounted_keys(self, count: int, argument: object) -> list[tuple[object, bool]]:
+        """Of the keys that were added last, those that no other call can have added; each with
+        whether its entry has data."""
         group, entries = self._group, self._entries
         last = [] if group.has_keyless_calls() else entries.last_keys(count + 1)
         others = [each for each in last if each != argument][:count]
-        return [each for each in others if entries.key_bytes(each) not in group.running]
+        return [
+            (it, self._has_data(it)) for it in others if entries.key_bytes(it) not in group.running
+        ]
 
-    def require_no_other_key(self, added: list[object], argument: object) -> None:
-        """A blank entry may come from a mere read. The entry stays, because a thread of the program
-        may have added it."""
-        entries = self._entries
-        for each in added:
-            key = entries.key_bytes(each)
-            if each in entries.values and (key is None or not entries.is_blank(key)):
+    def _has_data(self, key: object) -> bool:
+        """A blank entry may come from a mere read."""
+        data = self._entries.key_bytes(key)
+        return key in self._entries.values and (data is None or not self._entries.is_blank(data))
+
+    def require_no_other_key(self, added: list[tuple[object, bool]], argument: object) -> None:
+        """The entry stays, because a thread of the program may have added it."""
+        for each, had_data in added:
+            if had_data or self._has_data(each):  # a deploy may have moved it since
                 raise StateError(
                     f"during the call for {reprlib.repr(argument)}, an entry was added under "
                     f"{reprlib.repr(each)}, which may belong to another worker. Make that key the "
@@ -58,8 +63,8 @@ class LostChanges:
             key = self._entries.key_bytes(each)
             return key is not None and not group.is_mine(key) and group.is_stray(key)
 
-        added = [*filter(is_foreign, self.unaccounted_keys(count, argument))]
-        self.require_no_other_key(added, argument)
+        added = self.unaccounted_keys(count, argument)
+        self.require_no_other_key([each for each in added if is_foreign(each[0])], argument)
 
     def require_movable(self, argument: object) -> None:
         """Removes a new entry that cannot move, so that the next such call fails, too."""

@@ -306,7 +306,8 @@ class Targets:
             stream = self.node.accept_stream(*SOURCE, self.now)
             self.say_on_stream(stream, payload)
         else:
-            key, value = payload[:2], random.choice((payload, payload[:40], None))
+            key = random.choice((payload[:2], bytes(random.choices(b"ab\xf1", k=3))))
+            value = random.choice((payload, payload[:40], None, None))
             with contextlib.suppress(ValueError, RuntimeError):
                 records.put(key or b"k", value, random.random() < 0.3, self.now)
         if random.random() < 0.1:

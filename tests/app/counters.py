@@ -27,11 +27,11 @@ def counter(app, worker, *, store=URL, names=("count",), defaults=(), **options)
         worker.count = app.function(handover=views, handover_type=Counter[str], **options)(count)
 
 
-def program(app, worker, *, values=Any):
+def program(app, worker, *, values=Any, **options):
     """Its function runs the code that a test has put into `worker.code`."""
     worker.settings, worker.entries = {"store": URL}, {}
 
-    @app.function(handover=worker.entries, handover_type=dict[str | int, values])
+    @app.function(handover=worker.entries, handover_type=dict[str | int, values], **options)
     async def count(key: str | int) -> str:
         return repr(worker.code(worker.entries))
 

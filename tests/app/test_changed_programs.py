@@ -117,7 +117,8 @@ async def test_a_read_by_a_version_with_other_fields_and_constant_defaults_write
     [worker] = await pool.add()
     await worker.run(lambda d: d.update(k=AccountWithKey("ada")))
     rows = model_at(URL).rows(SPACE)
-    worker = await replace(pool, partial(program, values=kind))
+    removed = ["api_key"] if kind is AccountWithLongNote else []
+    worker = await replace(pool, partial(program, values=kind, removed=removed))
     for key in "k", None:
         assert await worker.run(lambda d: d["k"], key) == repr(kind("ada"))
     assert model_at(URL).rows(SPACE) == rows

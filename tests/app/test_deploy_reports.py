@@ -85,7 +85,7 @@ async def test_a_rename_in_two_deploys_finds_the_rows_after_a_withdrawn_canary(w
     renamed = {"add": "put", "show": "view"}
     if store_fails:
         world.block_store(deploys.workers[0].host)
-    await deploys.stop(await deploys.start(shop(**renamed)))
+    await deploys.stop(await deploys.start(shop(**renamed, writes="carts, removed=['add()']")))
     await asyncio.sleep(10)
     world.heal()
     await asyncio.sleep(10)
@@ -101,7 +101,7 @@ async def test_another_kind_of_worker_does_not_keep_a_withdrawn_canary_the_lates
     base = shop() if has_dict else "import gossip\napp = gossip.App('shop')\n"
     deploys.workers.remove(await deploys.start(base + function("render", None)))
     renamed = {"add": "put", "show": "view"}
-    await deploys.stop(await deploys.start(shop(**renamed)))
+    await deploys.stop(await deploys.start(shop(**renamed, writes="carts, removed=['add()']")))
     await asyncio.sleep(10)
     await deploys.roll(shop(**renamed, below=function("add") + function("show")))
     assert not await deploys.check()

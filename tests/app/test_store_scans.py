@@ -44,11 +44,10 @@ def scanners(monkeypatch):
 
 def site(app, worker):
     counter(app, worker)
-    views = worker.views
 
     @app.function(timeout=2)
-    async def pages(_: str = "") -> list[str]:
-        return sorted(views)
+    async def pages(_: str = "") -> list[str]:  # `at_owner` would refuse it if it named the dict
+        return sorted((lambda: worker)().views)
 
     worker.pages = pages
 

@@ -95,16 +95,22 @@ class Deploys:
             patch.setitem(sys.modules, name, worker)
             exec(source, vars(worker))
         node = worker.node = gossip.Node(name, store=self._store, label=worker.label)
-        async with node, worker.app.run(node):
-            self.workers.append(worker)
-            await asyncio.Event().wait()
+        try:
+            async with node, worker.app.run(node):
+                self.workers.append(worker)
+                await asyncio.Event().wait()
+        except gossip.StateError as error:
+            worker.refusal = error
 
     async def start(self, source, count=1):
         for _ in range(count):
             worker = ModuleType(f"w{len(self.world.hosts)}")
             worker.events, worker.label, worker.requests = self.events, "", 0
+            worker.refusal = None
             worker.host = self.world.start(self._program, worker.__name__, worker, source)
-            await self.world.until(lambda it=worker: it in self.workers)
+            await self.world.until(lambda it=worker: it in self.workers or it.refusal)
+            if worker.refusal:
+                raise worker.refusal
         await asyncio.sleep(1)
         return worker
 

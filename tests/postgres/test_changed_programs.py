@@ -66,7 +66,11 @@ class Service:
 
     def add(self, user):
         self.carts[user].append(number := next(self._numbers))
-        assert self.shop.http(f"/{user}/{number}", "POST") == self.carts[user]
+        try:
+            cart = self.shop.http(f"/{user}/{number}", "POST")
+        except ConnectionResetError:  # a stopping uvicorn closes a connection that it has not read
+            cart = self.shop.http(f"/{user}/{number}", "POST")
+        assert cart == self.carts[user]  # so a request that ran twice fails, too
 
     def reload(self, source):
         self.shop.source.write_text(source + SERVICE)

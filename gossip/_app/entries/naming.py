@@ -71,7 +71,10 @@ def _values(code: CodeType, namespace: dict[str, Any], local: dict[str, Any]) ->
         elif "LOAD_FAST" in operation or operation == "LOAD_DEREF":
             # Since Python 3.13, one instruction may load or store two variables.
             *first, name = name if type(name) is tuple else [name]
-            yield from map(local.get, first if operation.startswith("LOAD") else ())
+            if operation.startswith("STORE"):
+                local[first[0]] = value
+            else:
+                yield from map(local.get, first)
             value = local.get(name)
         elif operation == "LOAD_CONST" and type(value) is dict and type(name) is str:
             value = value.get(name)  # as in `state["rooms"]`

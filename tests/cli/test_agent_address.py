@@ -102,6 +102,7 @@ def run(tmp_path, monkeypatch):
         monkeypatch.setattr(module, name, lambda *_: None)  # they change the whole process
     monkeypatch.setattr("gossip.cli.intention.WAIT_SECONDS", 0)
     monkeypatch.setattr("gossip.cli.top.is_interactive", lambda: True)
+    monkeypatch.setattr("textual.app.App.run", lambda _: None)
     (file := tmp_path / "file").write_bytes(snapshot(key("a")))
 
     def invoke(name, default, *more, **variables):
@@ -163,17 +164,25 @@ async def test_the_option_comes_first_and_then_the_variables_of_the_protocol(run
 async def test_a_command_fails_if_the_other_protocol_names_another_agent(
     run, monkeypatch, nobody, name
 ):
-    sent, protocol = set(), TABLE[name][0]
+    protocol = TABLE[name][0]
     by_rpc, by_http = Client._send, AgentClient._send
-    monkeypatch.setattr(Client, "_send", lambda *its: sent.add(its[1]) or by_rpc(*its))
-    monkeypatch.setattr(AgentClient, "_send", lambda *its: sent.add(its[2]) or by_http(*its))
+
+    def only(allowed, request, send, arguments):
+        assert request in allowed  # at once, because some commands would never end
+        return send(*arguments)
+
+    monkeypatch.setattr(
+        Client, "_send", lambda *its: only({"handshake", "stats"}, its[1], by_rpc, its)
+    )
+    monkeypatch.setattr(
+        AgentClient, "_send", lambda *its: only({"agent/self"}, its[2], by_http, its)
+    )
     async with both_protocols() as (_, addresses):
         for variable in OTHER[protocol].variables:
             done = await run(name, addresses[protocol], **{variable: nobody})
             assert done.exit_code == 3, done.output
             assert f"{variable} names {nobody}" in done.stderr
             assert protocol.flags[0] in done.stderr
-    assert sent == ({"handshake", "stats"} if protocol is RPC else {"agent/self"})
 
 
 @pytest.mark.parametrize("name", ["kv put", "members", "intention create", "snapshot restore"])

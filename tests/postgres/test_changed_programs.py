@@ -6,7 +6,7 @@ import signal
 import threading
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import pytest
 
@@ -66,11 +66,13 @@ class Service:
 
     def add(self, user):
         self.carts[user].append(number := next(self._numbers))
-        try:
-            cart = self.shop.http(f"/{user}/{number}", "POST")
-        except ConnectionResetError:  # a stopping uvicorn closes a connection that it has not read
-            cart = self.shop.http(f"/{user}/{number}", "POST")
-        assert cart == self.carts[user]  # so a request that ran twice fails, too
+
+        def post():
+            # A stopping uvicorn closes a connection whose request it has not read yet.
+            with suppress(ConnectionResetError):
+                return self.shop.http(f"/{user}/{number}", "POST")
+
+        assert eventually(post) == self.carts[user]  # so a request that ran twice fails
 
     def reload(self, source):
         self.shop.source.write_text(source + SERVICE)

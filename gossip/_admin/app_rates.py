@@ -1,0 +1,72 @@
+"""Computes the recent calls, errors and latency of functions from two reports of each worker.
+
+Sums over the workers cannot be subtracted: in a deploy, they lose the counts of a worker that ends.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TypeAlias
+
+from gossip._admin.app_summary import latency
+from gossip._admin.workers import Worker
+from gossip._runtime.diagnostics.report_request import AppReport, Fields, Report, number
+
+NEW_SECONDS = 10.0
+"""All that a worker has counted is recent if it is this young. Others need an earlier report."""
+
+Counters: TypeAlias = dict[str, Report | None]
+"""The last report of each worker that was asked; None if it has sent none yet."""
+
+
+def recent_rates(workers: Sequence[Worker], counters: Counters) -> dict[tuple[str, str], Fields]:
+    """Returns `calls` and `errors` a second, and the fields of `latency`, by app and function.
+    They cover the time since the reports in `counters`, which this call replaces."""
+    before, changes = dict(counters), dict[tuple[str, str], dict[str, Fields]]()
+    counters.clear()
+    for worker in workers:
+        name, report = worker.member.name, worker.report
+        last = counters[name] = before.get(name)
+        if report is None:
+            continue
+        counters[name] = report
+        for app, now in report.apps.items():
+            earlier = last.apps.get(app) if last and last.pid == report.pid else None
+            if earlier or now.uptime < NEW_SECONDS:
+                for function, change in _changes(earlier, now).items():
+                    changes.setdefault((app, function), {})[name] = change
+    return {
+        key: {
+            "calls": sum(each["calls"] for each in by.values()),
+            "errors": sum(each["errors"] for each in by.values()),
+            **(latency(by, "call_seconds") or {}),
+        }
+        for key, by in changes.items()
+    }
+
+
+def _changes(earlier: AppReport | None, now: AppReport) -> dict[str, Fields]:
+    seconds = now.uptime - (earlier.uptime if earlier else 0.0)
+    if seconds <= 0:
+        return {}
+    found = {}
+    for name, fields in now.declared.get("function", {}).items():
+        old = earlier.declared.get("function", {}).get(name, {}) if earlier else {}
+        growth = _growth(old, fields)
+        found[name] = {
+            "calls": growth.get("calls_total", 0) / seconds,
+            "errors": growth.get("errors_total", 0) / seconds,
+            "call_seconds": _growth(old.get("call_seconds"), fields.get("call_seconds")),
+        }
+    return found
+
+
+def _growth(old: object, new: object) -> dict[str, float]:
+    """By how much each number in a mapping has grown."""
+    if not isinstance(new, dict):
+        return {}
+    before = old if isinstance(old, dict) else {}
+    return {
+        name: max(0.0, (number(value) or 0) - (number(before.get(name)) or 0))
+        for name, value in new.items()
+    }

@@ -1,0 +1,89 @@
+"""The rates of functions, and the data that the web page's view of apps must not have."""
+
+import asyncio
+import json
+
+import pytest
+
+import gossip
+from gossip._admin import app_view
+from gossip._admin.app_rates import recent_rates
+from gossip._admin.context import AdminContext
+from gossip._admin.workers import Worker, runs_app
+from gossip._runtime.diagnostics.report_request import AppReport, Report
+from gossip._store.rows import StoreError
+from tests.support.catalog_nodes import node
+from tests.support.site_workers import site, workers
+from tests.support.waiting import until
+
+
+def reporting(name, uptime, fast, slow=0, errors=0, pid=1):
+    seconds = {"0.001": fast, "1": fast + slow, "+Inf": fast + slow, "sum": slow / 2}
+    fields = {"calls_total": fast + slow, "errors_total": errors, "call_seconds": seconds}
+    app = AppReport("serving", [], [], {"function": {"f": fields}}, {}, uptime)
+    return Worker(member(name), Report("host", pid, "1", [], {}, {"site": app}))
+
+
+def member(name):
+    return gossip.Member(name, gossip.Address("127.0.0.1", 1))
+
+
+def last_rates(*rounds):
+    counters = {}
+    return [recent_rates(each, counters) for each in rounds][-1].get(("site", "f"))
+
+
+def test_rates_and_latency_cover_only_the_time_since_the_last_report():
+    before, after = [reporting("a", 100, 5000, errors=7)], [reporting("a", 102, 5000, 10, 11)]
+    assert last_rates(before) is None
+    rates = last_rates(before, after)
+    assert (rates["calls"], rates["errors"], rates["mean"], rates["p99"]) == (5, 2, 0.5, 1)
+
+
+def test_a_deploy_neither_lowers_nor_inflates_the_rate():
+    before = [reporting(name, 100, 5000) for name in ("stays", "leaves", "restarts")]
+    after = (
+        reporting("stays", 102, 5020),
+        reporting("restarts", 1, 3, pid=2),
+        reporting("new", 2, 2),
+    )
+    assert last_rates(before, after)["calls"] == 10 + 3 + 1
+
+
+def test_a_worker_that_has_missed_a_round_counts_from_its_last_report():
+    blocked = [Worker(member("a"), error="no answer")]
+    assert last_rates([reporting("a", 100, 0)], blocked) is None
+    assert last_rates([reporting("a", 100, 0)], blocked, [reporting("a", 110, 50)])["calls"] == 5
+
+
+@pytest.mark.slow
+async def test_the_page_gets_no_key_entry_or_text_of_an_exception(tmp_path):
+    def faulty():
+        declared = site()
+
+        @declared.app.task(keys=["secret-key"])
+        async def sync(key: str):
+            raise LookupError("a secret text")
+
+        return declared
+
+    async with node("agent") as own, workers(own, "w", declare=faulty, store=str(tmp_path)) as [w]:
+        await until(lambda: any(map(runs_app, own.alive())))
+        calls = (w.render.at_owner(f"secret-{number}") for number in range(20))
+        await asyncio.gather(*calls, return_exceptions=True)
+        await until(lambda: any("secret-key" in each.text for each in w.node.problems()), 60)
+        store = w.node._apps["site"].context.store
+        store.report_unreadable("entries/site/count", b"secret-row", "it is odd")
+        store._on_failure(StoreError("the row secret-row is locked"))
+        store.error = "the row secret-row is locked"
+        shown = [await app_view.apps(own, {}), await app_view.checkup(AdminContext(own))]
+    [app], checkup = shown
+    for findings in app["findings"], checkup["findings"]:
+        assert {it["code"] for it in findings} >= {
+            "function-error",
+            "handover",
+            "store",
+            "task-error",
+        }
+    assert app["stores"][0]["fails"]
+    assert "secret" not in json.dumps(shown)

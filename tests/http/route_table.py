@@ -93,6 +93,7 @@ ROWS = [
     Row("GET", "event/list", READ),
     Row("GET", "gossip/", READ, "members"),
     Row("PUT", "gossip/", FULL, "maintain", {"enable": False}),
+    Row("GET", "gossip/page", READ, "?read=apps::&read=value::shop/color"),
     Row("GET", "health/checks/", ALL, "db"),
     Row("GET", "health/connect/", ALL, "db"),
     Row("GET", "health/node/", ALL, "a"),

@@ -1,46 +1,32 @@
-"""The page at /ui, without a browser: its files, its stream, and who may open it."""
+"""The page at /ui, without a browser: its files, its data, and who may open it."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 import re
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from importlib.resources import files
 from typing import Any
+
+import pytest
 
 import gossip
 from gossip._serf.coordinates import Coordinate
 from gossip.catalog import TTL, Check, Health
+from gossip.catalog.kv import KEY, encode_entry
 from gossip.catalog.records import CHECK, write_check
-from gossip.servers.http import Server, ui_handler
+from gossip.servers.http import Server, ui_readings, ui_state
 from gossip.servers.http.ui_feed import ITEMS_MAX, UIFeed
+from gossip.servers.http.ui_readings import Report
+from gossip.servers.http.ui_reports import REPORTS
 from gossip.servers.http.ui_state import UIState
-from tests.support.catalog_nodes import SECONDS_MAX, services
+from tests.support.catalog_nodes import services
 from tests.support.dns_pool import Instance, Pool
 from tests.support.http_client import ask, server
+from tests.support.page_data import Page
 from tests.support.waiting import until
 
 PAGE = files("gossip.servers.http") / "ui"
-
-
-@asynccontextmanager
-async def stream(address: gossip.Address) -> AsyncIterator[AsyncIterator[dict[str, Any]]]:
-    reader, writer = await asyncio.open_connection(*address)
-    head = f"GET /ui/stream HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
-    writer.write(head.encode())
-
-    async def messages() -> AsyncIterator[dict[str, Any]]:
-        async with asyncio.timeout(SECONDS_MAX):
-            while line := await reader.readline():
-                if line.startswith(b"data: "):
-                    yield json.loads(line[6:])
-
-    try:
-        yield messages()
-    finally:
-        writer.close()
 
 
 async def test_the_page_loads_only_files_of_its_own_and_runs_no_text_from_outside() -> None:
@@ -66,7 +52,6 @@ async def test_the_page_loads_only_files_of_its_own_and_runs_no_text_from_outsid
         ):
             assert (await ask(a.address, name)).status == 404
         assert (await ask(a.address, "/ui", b"", method="POST")).status == 405
-        assert (await ask(a.address, "/ui/stream", method="HEAD")).status == 404
         assert (await ask(a.address, "/")).headers["location"] == "/ui"
 
 
@@ -75,7 +60,7 @@ async def test_a_link_may_open_the_page_and_nothing_else() -> None:
     async with server("a") as a:
         assert (await ask(a.address, "/ui", **link, Sec_Fetch_Dest="document")).status == 200
         assert (await ask(a.address, "/ui", **link, Sec_Fetch_Dest="iframe")).status == 403
-        for path in ("/ui/stream", "/v1/agent/self"):
+        for path in ("/v1/gossip/page", "/v1/agent/self"):
             assert (await ask(a.address, path, **link, Sec_Fetch_Dest="document")).status == 403
         for refused in ({"Host": "evil.example"}, {"Origin": "http://evil.example"}):
             answer = await ask(a.address, "/ui", **refused, Sec_Fetch_Dest="document")
@@ -84,55 +69,38 @@ async def test_a_link_may_open_the_page_and_nothing_else() -> None:
 
 async def test_only_the_files_of_the_page_need_no_token() -> None:
     async with services("a") as a, Server(a, "127.0.0.1:0", read_token="let me") as served:
-        for path, status in (("/ui", 200), ("/ui/page.js", 200), ("/", 302), ("/ui/stream", 403)):
+        for path, status in (("/ui", 200), ("/ui/page.js", 200), ("/", 302), ("gossip/page", 403)):
             assert (await ask(served.address, path)).status == status
-        for path in ("/ui/%73tream", "/ui/stream/", "/ui//stream", "//ui/stream"):
-            assert (await ask(served.address, path)).status in (403, 404)
 
 
-async def test_the_stream_has_measured_round_trips_and_no_estimates() -> None:
-    async def distances() -> Any:
-        async with stream(a.address) as messages:
-            return (await anext(messages))["distances"]
-
+async def test_the_page_gets_measured_round_trips_and_no_estimates() -> None:
     async with server("a", probe_interval=3600) as a, services("b", a.services.node):
         node = a.services.node
         await until(lambda: "b" in a.page.feed.names)
-        assert await distances() == {}
         node._serf.coordinate = lambda _: Coordinate(height=0.5)
         node._serf.measured_rtt = {"b": 0.002}.get
         assert (node.distance("b") or 0) > 0.1
-        assert await distances() == {"b": 2.0}
+        assert await Page(a).value("distances") == {"b": 2.0}
 
 
-async def test_the_stream_has_everything_and_then_what_changes() -> None:
+async def test_a_page_gets_everything_and_then_what_changes() -> None:
     async with server("a") as a, services("b", a.services.node) as b:
         await b.register("web", port=80, check=TTL(3600, status="passing"))
-        async with stream(a.address) as messages:
-            known: dict[str, Any] = {}
-            async for message in messages:
-                known |= message.get("services", {})
-                if "web" in known:
-                    break
-            [web] = known["web"]["instances"].values()
-            assert (web["node"], web["address"], web["status"]) == ("b", "127.0.0.1:80", "passing")
-            b.report("web", "critical", "<b>full</b>")
-            async for message in messages:
-                if "services" in message:
-                    break
-            assert message["services"].keys() == {"web"}
-            [web] = message["services"]["web"]["instances"].values()
-            assert web["problems"][0]["output"] == "<b>full</b>"
-            items = [item for item in message["news"].values() if item["kind"] == "critical"]
-            assert [(item["name"], item["nodes"]) for item in items] == [("web", ["b"])]
-            await b.deregister("web")
-            async for message in messages:
-                if "services" in message:
-                    break
-            assert message["services"] == {"web": None}
-            await a.close()
-            async for _ in messages:  # ends, so that the browser knows
-                pass
+        page = Page(a)
+        [web] = (await page.changes("services"))["services"]["web"]["instances"].values()
+        assert (web["node"], web["address"], web["status"]) == ("b", "127.0.0.1:80", "passing")
+        b.report("web", "critical", "<b>full</b>")
+        tables = await page.changes("services")
+        assert "members" not in tables
+        [web] = tables["services"]["web"]["instances"].values()
+        assert web["problems"][0]["output"] == "<b>full</b>"
+        items = [item for item in tables["news"].values() if item["kind"] == "critical"]
+        assert [(item["name"], item["nodes"]) for item in items] == [("web", ["b"])]
+        await b.deregister("web")
+        assert (await page.changes("services"))["services"] == {"web": None}
+        async with Server(a.services, "127.0.0.1:0") as restarted:
+            page.address, page.since = restarted.address, page.since.partition("-")[0] + "-0"
+            assert (await page.ask())["complete"]
 
 
 async def test_a_node_without_an_agent_has_its_own_reason_not_to_work() -> None:
@@ -140,27 +108,74 @@ async def test_a_node_without_an_agent_has_its_own_reason_not_to_work() -> None:
     told = {"Node": "x", "Address": "10.0.0.9", "Service": {"Service": "db"}, "Check": check}
     async with server("a") as a:
         await ask(a.address, "catalog/register", told)
-        async with stream(a.address) as messages:
-            async for message in messages:
-                if "db" in message.get("services", {}):
-                    break
-            [db] = message["services"]["db"]["instances"].values()
-            assert (db["own"], db["problems"][0]["output"]) == ("critical", "disk full")
+        [db] = (await Page(a).changes("services"))["services"]["db"]["instances"].values()
+        assert (db["own"], db["problems"][0]["output"]) == ("critical", "disk full")
 
 
-def test_readers_get_the_last_form_of_what_changed() -> None:
-    board, woken = UIState(), []
-    board.put("members", "a", {"status": "alive"})
-    reader = board.open(lambda: woken.append(1))
-    assert reader.pop_changes() == {"members": {"a": {"status": "alive"}}}
-    board.put("members", "a", {"status": "alive"})
-    assert not woken
+def test_a_page_gets_the_last_form_of_what_changed_or_else_everything(monkeypatch) -> None:
+    monkeypatch.setattr(ui_state, "CHANGES_MAX", 2)
+    board = UIState()
+    for status in "alive", "alive":
+        board.put("members", "a", {"status": status})
+    assert (board.version, board.changes(1), board.changes(2)) == (1, {}, None)
+    board.put("members", "b", {})
     board.put("members", "a", {"status": "suspect"})
     board.put("members", "a", None)
-    assert reader.pop_changes() == {"members": {"a": None}}
-    board.close(reader)
-    board.put("members", "b", {})
-    assert reader.pop_changes() == {}
+    assert board.changes(2) == {"members": {"a": None}}
+    board.put("members", "c", {})
+    assert (board.changes(1), board.changes(2)) == (None, {"members": {"a": None, "c": {}}})
+
+
+@pytest.mark.parametrize("query", ["read=x::", "read=keys", "read=keys::&" * 20])
+async def test_a_request_for_unknown_or_too_many_reports_is_refused(query) -> None:
+    async with server("a") as a:
+        refusal = await ask(a.address, f"gossip/page?{query}")
+        assert (refusal.status, "reload it" in refusal.text) == (400, True)
+
+
+async def test_a_slow_read_holds_no_request_and_serves_all_pages(monkeypatch) -> None:
+    reads, may_end = [], asyncio.Event()
+
+    async def slow(reading):
+        reads.append(reading.argument)
+        await may_end.wait()
+        return "done"
+
+    monkeypatch.setitem(REPORTS, "doctor", Report(slow, lambda _: 3600))
+    async with server("a") as a:
+        for _ in range(3):
+            assert (await Page(a).ask("doctor::"))["reports"] == [{"version": "", "at": None}]
+        may_end.set()
+        assert (await Page(a).value("doctor"), reads) == ("done", [""])
+        [report] = (await Page(a).ask("doctor::"))["reports"]
+        [again] = (await Page(a).ask(f"doctor:{report['version']}:"))["reports"]
+        assert (report["value"], "value" in again) == ("done", False)
+
+
+@pytest.mark.parametrize(("limit", "value"), [("KEEP_SECONDS", 0.2), ("READINGS_MAX", 1)])
+async def test_a_read_that_no_page_waits_for_is_ended(monkeypatch, limit, value) -> None:
+    ended = asyncio.Event()
+
+    async def endless(reading):
+        try:
+            await asyncio.Event().wait()
+        finally:
+            ended.set()
+
+    monkeypatch.setattr(ui_readings, "KEEP_SECONDS", 3600)
+    monkeypatch.setattr(ui_readings, limit, value)
+    monkeypatch.setitem(REPORTS, "doctor", Report(endless, lambda _: 0))
+    async with server("a") as a:
+        await Page(a).ask("doctor::")
+        await Page(a).ask("keys::")
+        await until(ended.is_set)
+
+
+async def test_a_key_that_is_not_utf_8_is_read_by_the_name_that_the_page_lists() -> None:
+    async with server("a") as a:
+        a.services.node.state.shared[KEY + "a\udcff"] = encode_entry(b"1")
+        [key] = await Page(a).value("keys")
+        assert (key, await Page(a).value("value", key)) == (r"a\xff", "MQ==")
 
 
 def test_the_same_on_many_nodes_is_one_item_and_old_items_go() -> None:
@@ -173,12 +188,12 @@ def test_the_same_on_many_nodes_is_one_item_and_old_items_go() -> None:
 
     for number in range(1000):
         happened(gossip.MemberJoined, f"n{number}", 1.0)
-    [joined] = board.open(lambda: None).pop_changes()["news"].values()
+    [joined] = board.all()["news"].values()
     assert (joined["count"], joined["nodes"]) == (1000, ["n0", "n1", "n2", "n3", "n4"])
     for number in range(2 * ITEMS_MAX):
         happened(gossip.MemberLeft, "x", 10.0 * number)
     happened(gossip.MemberFailed, "y\udcff", 1e6, "a", 2, 1.5, "silent")
-    items = list(board.open(lambda: None).pop_changes()["news"].values())
+    items = list(board.all()["news"].values())
     assert len(items) == ITEMS_MAX
     assert (items[-1]["nodes"], items[-1]["why"]["confirmations"]) == ([r"y\xff"], 2)
     json.dumps(items).encode()
@@ -189,7 +204,7 @@ def test_what_happens_again_to_the_same_node_is_an_item_of_its_own() -> None:
     news, a = UIFeed(board), gossip.Member("a", gossip.Address("127.0.0.1", 1))
     for event in (gossip.MemberJoined, gossip.MemberLeft) * 2:
         news.apply_event(event(a), 1.0, 0.0)
-    items = board.open(lambda: None).pop_changes()["news"].values()
+    items = board.all()["news"].values()
     assert [(each["kind"], each["nodes"]) for each in items] == [
         ("joined", ["a"]),
         ("left", ["a"]),
@@ -216,7 +231,7 @@ def test_only_what_has_the_same_reason_is_one_item_also_of_many_services() -> No
     told(22.0, "s2", "critical", "disk full")
     told(22.0, "s0", "passing")
     told(28.0, "s1", "passing")
-    items = board.open(lambda: None).pop_changes()["news"].values()
+    items = board.all()["news"].values()
     assert [
         (each["kind"], each["services"], each["names"][:2], each["text"]) for each in items
     ] == [
@@ -230,7 +245,7 @@ def test_only_what_has_the_same_reason_is_one_item_also_of_many_services() -> No
 
 def test_a_member_keeps_why_it_failed() -> None:
     board = UIState()
-    news, reader = UIFeed(board), board.open(lambda: None)
+    news = UIFeed(board)
     a, failed = (
         gossip.Member("a", gossip.Address("127.0.0.1", 1), status=status)
         for status in (gossip.Status.ALIVE, gossip.Status.FAILED)
@@ -242,19 +257,16 @@ def test_a_member_keeps_why_it_failed() -> None:
         gossip.MembersSnapshot((failed,)),  # as after lost events
     ):
         news.apply_event(event, 7.0, 0.0)
-    row = reader.pop_changes()["members"]["a"]
+    row = board.get("members", "a")
     assert (row["status"], row["why"]["by"]) == ("failed", "b")
     news.apply_event(gossip.MemberReaped(failed), 8.0, 0.0)
-    assert (reader.pop_changes()["members"], news.names) == ({"a": None}, set())
+    assert (board.all()["members"], news.names) == ({}, set())
 
 
-async def test_a_stream_ends_with_its_node(caplog, monkeypatch) -> None:
-    monkeypatch.setattr(ui_handler, "KEEP_ALIVE_SECONDS", 0.05)
-    async with server("a") as a, stream(a.address) as messages:
-        await anext(messages)
+async def test_a_closed_node_is_an_error_for_the_page_and_none_for_the_log(caplog) -> None:
+    async with server("a") as a:
         await a.services.node.close()
-        async for _ in messages:
-            pass
+        assert (await ask(a.address, "gossip/page?read=doctor::&read=apps::")).status >= 500
     assert not [each for each in caplog.records if each.levelname == "ERROR"]
 
 

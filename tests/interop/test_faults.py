@@ -49,10 +49,14 @@ async def says(at: Agent, command: str, pattern: str, but_not: str = BLAME) -> N
         assert time.monotonic() < end, f"{command} did not say {pattern}, but:\n{output}"
 
 
-async def shows(at: Agent, *patterns: str, url: str = PAGE) -> None:
+async def shows(at: Agent, *patterns: str, url: str = PAGE, after_each=()) -> None:
+    """after_each: what happens when the page, which stays open, has shown each pattern."""
     if WITH_PAGE:
         look = "env", f"PYTHONPATH={ROOT}", sys.executable, "-Pm", "tests.interop.lab.look"
         async with _one_browser, process(*at.inside, *look, url, *patterns) as looking:
+            for action in after_each:
+                await looking.stdout.readline()
+                action()
             output, _ = await looking.communicate()
             assert looking.returncode == 0, output.decode()[-3000:]
 
@@ -144,8 +148,17 @@ async def test_this_machine_cut_off() -> None:
         *_, there = await the.pool("here-1", "here-2", "there-1")
         the.cable.cut()
         await says(there, "doctor", "FAIL members no other member answers: this machine is cut off")
-        await shows(there, "there-1 is cut off from its pool.*check its network")
+        await shows(there, "No other member answers there-1.*cut off.*check its network")
         await why_finds(there, "here-1", "the agent's own machine cut off.*gossip doctor")
+
+
+@pytest.mark.cell(4, seconds=60)
+async def test_an_open_page_follows_a_partition_and_its_end() -> None:
+    async with lab() as the:
+        *_, there = await the.pool("here-1", "here-2", "there-1")
+        well = r"^(?!.*Trouble).*No services or apps yet\s+The pool has 3 members"
+        cut_off = "No other member answers there-1.*check its network"
+        await shows(there, well, cut_off, well, after_each=(the.cable.cut, the.cable.mend))
 
 
 @pytest.mark.cell(4, seconds=40)
@@ -221,6 +234,8 @@ async def test_no_majority() -> None:
         await says(one, "doctor", "ok .* keys")
         await kill(other)
         await doctor_finds(one, "no majority for keys and locks.*here-2.*gossip recover")
+        unread = r"^(?!.*no such key).*This key cannot be read now: .*(leader|majority)"
+        await shows(one, unread, url=f"{PAGE}#/kv/a")
 
 
 @pytest.mark.cell(2, seconds=20)

@@ -1,4 +1,4 @@
-"""Headless Chromium, driven over the Chrome DevTools Protocol."""
+"""Headless Chromium, driven over the Chrome DevTools Protocol, and Firefox, over WebDriver BiDi."""
 
 from __future__ import annotations
 
@@ -21,6 +21,7 @@ import aiohttp
 from .processes import running
 
 CHROMIUM = shutil.which("chromium")
+FIREFOX = shutil.which("firefox-esr") or shutil.which("firefox")
 PATIENCE = 60.0
 
 # It calls nobody but the page.
@@ -29,6 +30,11 @@ QUIET = (
     *("--disable-background-networking", "--disable-component-update", "--mute-audio"),
     *("--disable-dev-shm-usage", "--hide-scrollbars", "--remote-debugging-port=0"),
 )
+
+
+def _text_of(selector: str) -> str:
+    elements = f"[...document.querySelectorAll({json.dumps(selector)})]"
+    return f"{elements}.filter(it => it.checkVisibility()).map(it => it.innerText).join('\\n')"
 
 
 class Tab:
@@ -89,6 +95,29 @@ class Tab:
             }})"""
         )
 
+    async def text(self, selector: str = "body") -> str:
+        """The visible text of all elements that match."""
+        return str(await self.run(_text_of(selector)))
+
+    async def shows(self, text: str, selector: str = "body") -> None:
+        """Waits until the text is visible."""
+        await self.until(f"{_text_of(selector)}.includes({json.dumps(text)})")
+
+    async def go(self, view: str) -> None:
+        """Returns when the page has drawn the view."""
+        await self.run(f"location.hash = {json.dumps(f'#/{view}')}")
+        await self.run("new Promise(drawn => requestAnimationFrame(() => setTimeout(drawn)))")
+
+    async def click(self, selector: str) -> None:
+        element = f"document.querySelector({json.dumps(selector)})"
+        await self.until(f"{element} !== null")
+        await self.run(f"{element}.click()")
+
+    async def search(self, text: str) -> None:
+        field = "document.querySelector('#find')"
+        await self.run(f"{field}.value = {json.dumps(text)}")
+        await self.run(f"{field}.dispatchEvent(new Event('input'))")
+
     async def size(self, width: int, height: int, *, phone: bool = False) -> None:
         await self.call(
             "Emulation.setDeviceMetricsOverride",
@@ -116,27 +145,77 @@ class Tab:
         path.write_bytes(base64.b64decode(told["data"]))
 
 
+class FirefoxTab(Tab):
+    """It can open a page and run scripts."""
+
+    context = ""
+
+    def _note(self, told: dict[str, Any]) -> None:
+        if told.get("method") == "log.entryAdded" and told["params"]["level"] == "error":
+            self.problems.append(told["params"]["text"])
+
+    async def run(self, script: str) -> Any:
+        target = {"context": self.context}
+        told = await self.call(
+            "script.evaluate", expression=script, awaitPromise=True, target=target
+        )
+        assert "exceptionDetails" not in told, told["exceptionDetails"]
+        return told["result"].get("value")
+
+    async def open(self, address: str) -> None:
+        await self.call(
+            "browsingContext.navigate", context=self.context, url=address, wait="complete"
+        )
+
+
+@contextmanager
+def _listening(*command: str) -> Iterator[str]:
+    """Runs a browser, and gives the address at which it takes orders."""
+    pipes = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
+    with running(*command, **pipes) as process:
+        assert process.stderr is not None
+        for line in process.stderr:
+            if "listening on ws://" in line:
+                break
+        else:
+            raise AssertionError("the browser did not start")
+        reading = threading.Thread(target=process.stderr.read)
+        reading.start()
+        try:
+            yield line.split("ws://")[1].split("/")[0].strip()
+        finally:
+            process.terminate()
+            reading.join()
+
+
 @contextmanager
 def browser() -> Iterator[str]:
-    """A browser with a profile of its own; gives the address at which it takes orders."""
+    """Chromium with a profile of its own; gives the address at which it takes orders."""
     assert CHROMIUM is not None, "chromium is not installed"
     root = ["--no-sandbox"] if os.geteuid() == 0 else []  # it does not start as root without
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile:
-        command = (CHROMIUM, *QUIET, *root, f"--user-data-dir={profile}", "about:blank")
-        with running(*command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as process:
-            assert process.stderr is not None
-            for line in process.stderr:
-                if "DevTools listening on" in line:
-                    break
-            else:
-                raise AssertionError("the browser did not start")
-            reading = threading.Thread(target=process.stderr.read)
-            reading.start()
-            try:
-                yield line.split("ws://")[1].split("/")[0]
-            finally:
-                process.terminate()
-                reading.join()
+    with (
+        tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as profile,
+        _listening(CHROMIUM, *QUIET, *root, f"--user-data-dir={profile}", "about:blank") as place,
+    ):
+        yield place
+
+
+@asynccontextmanager
+async def firefox_tab(profile: Path) -> AsyncIterator[Tab]:
+    """The only tab of a new Firefox, which resolves no name, and so calls nobody but the page."""
+    assert FIREFOX is not None, "Firefox is not installed"
+    (profile / "user.js").write_text('user_pref("network.dns.disabled", true);\n')
+    options = "--headless", "--no-remote", "--profile", str(profile), "--remote-debugging-port=0"
+    with _listening("env", f"HOME={profile}", FIREFOX, *options, "about:blank") as place:
+        async with (
+            aiohttp.ClientSession() as session,
+            session.ws_connect(f"ws://{place}/session") as socket,
+        ):
+            tab = FirefoxTab(socket)
+            await tab.call("session.new", capabilities={})
+            await tab.call("session.subscribe", events=["log.entryAdded"])
+            tab.context = (await tab.call("browsingContext.getTree"))["contexts"][0]["context"]
+            yield tab
 
 
 @asynccontextmanager
@@ -149,5 +228,9 @@ async def new_tab(place: str) -> AsyncIterator[Tab]:
             opened = Tab(ws)
             for domain in ("Page", "Runtime", "Log"):
                 await opened.call(f"{domain}.enable")
-            yield opened
-        await session.get(f"/json/close/{made['id']}")
+            # It stays visible beside later tabs, as in a window of its own.
+            await opened.call("Emulation.setFocusEmulationEnabled", enabled=True)
+            try:
+                yield opened
+            finally:
+                await session.get(f"/json/close/{made['id']}")

@@ -1,9 +1,9 @@
-"""Turns pool events into the web UI's tables of members, services and recent activity. No I/O."""
+"""Turns pool events into the web UI's tables of members, services, nodes and news. No I/O."""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
@@ -11,7 +11,7 @@ from typing import Any
 import gossip
 from gossip._admin.reports import status_of
 from gossip._util.jsonable import to_jsonable
-from gossip.catalog import Catalog, Health, Instance
+from gossip.catalog import Catalog, Check, Health, Instance
 from gossip.catalog.records import worst
 from gossip.consul import read_event
 from gossip.members import Member, Status
@@ -36,7 +36,7 @@ FEED_EVENTS: tuple[type[Any], ...] = (
 
 
 class UIFeed:
-    """Consumes pool events, and updates the tables `members`, `services` and `news`.
+    """Consumes pool events, and updates the tables `members`, `services`, `nodes` and `news`.
 
     Times are in Unix seconds.
     """
@@ -47,6 +47,7 @@ class UIFeed:
         self._recent: deque[_Item] = deque(maxlen=ITEMS_MAX)
         self._count = 0
         self._indexes: Mapping[str, int] | None = None
+        self._node_indexes: Mapping[str, int] = {}
         self._instances: dict[str, Mapping[str, Instance]] = {}  # by service, then by node/id
 
     # Members.
@@ -105,8 +106,7 @@ class UIFeed:
         previous = self._state.get("members", to_jsonable(member.name)) or {"why": None}
         has_failed = member.status is Status.FAILED
         row = {
-            "status": "suspect" if member.silent else str(member.status),
-            "display_status": status_of(member),
+            "status": status_of(member),
             "address": str(member.address),
             "tags": to_jsonable(member.tags),
             "since": round(member.since + started) if member.since else None,
@@ -119,6 +119,7 @@ class UIFeed:
 
     def apply_catalog(self, catalog: Catalog, now: float) -> None:
         """Applies the catalog's changes since the last call."""
+        self._update_nodes(catalog)
         before, self._indexes = self._indexes, catalog.indexes("service")
         if before is None:  # the initial state produces no feed items
             for name in self._indexes:
@@ -131,6 +132,23 @@ class UIFeed:
             self._update_service(
                 name, {_instance_key(each): each for each in catalog.find(name)}, now
             )
+
+    def _update_nodes(self, catalog: Catalog) -> None:
+        """Only an external node, and a node whose own checks do not pass, has a row."""
+        before, self._node_indexes = self._node_indexes, catalog.indexes("node")
+        for name in {name for name, _ in self._node_indexes.items() ^ before.items()}:
+            row = None
+            if (host := catalog.host(name)) is not None:
+                checks = catalog.checks_on(host)[len(host.own_checks) :]
+                problems = _problems(each for each in checks if not each.service_id)
+                external = None if host.port else host.address
+                if problems or external:
+                    row = {
+                        "name": to_jsonable(host.name),
+                        "external": external,
+                        "problems": problems,
+                    }
+            self._state.put("nodes", to_jsonable(name), row)
 
     def _update_service(self, name: str, found: Mapping[str, Instance], now: float) -> None:
         row = self._state.get("services", name) or {"instances": {}}
@@ -149,12 +167,12 @@ class UIFeed:
             if previous is None:
                 self._add(now, "registered", current["name"], node=current["node"])
             elif previous["own"] != current["own"]:  # a node failure has its own item
-                text = "".join(each["output"] for each in current["problems"][:1])
+                text = "".join(it["output"] or it["notes"] for it in current["problems"][:1])
                 self._add(now, current["own"], current["name"], node=current["node"], text=text)
         for key in before.keys() - after.keys():
             gone = before[key]
             member = self._state.get("members", gone["node"])
-            if member is not None and member["status"] in ("alive", "suspect"):
+            if member is not None and member["status"] not in ("failed", "leaving", "left"):
                 self._add(now, "deregistered", gone["name"], node=gone["node"])
         self._put(name, found, after)
 
@@ -233,7 +251,6 @@ def _instance_key(instance: Instance) -> str:
 def _to_json(instance: Instance) -> Row:
     """Returns an instance's row. `own` is its status ignoring a failure of its node."""
     own = instance.checks[len(instance.host.own_checks) :]
-    problems = [check for check in own if check.status is not Health.PASSING]
     return {
         "name": instance.name,
         "node": to_jsonable(instance.node),
@@ -243,8 +260,20 @@ def _to_json(instance: Instance) -> Row:
         "status": str(instance.status),
         "own": str(worst(own)),
         "since": None,
-        "problems": [
-            {"name": each.name, "type": each.type, "output": each.output}
-            for each in sorted(problems, key=lambda check: check.status is not Health.CRITICAL)
-        ],
+        "problems": _problems(own),
     }
+
+
+def _problems(checks: Iterable[Check]) -> list[Row]:
+    """The checks that do not pass, the critical ones first."""
+    problems = [each for each in checks if each.status is not Health.PASSING]
+    return [
+        {
+            "name": each.name,
+            "type": each.type,
+            "status": str(each.status),
+            "output": each.output,
+            "notes": each.notes if each.type == "maintenance" else "",
+        }
+        for each in sorted(problems, key=lambda check: check.status is not Health.CRITICAL)
+    ]

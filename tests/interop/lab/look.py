@@ -1,6 +1,7 @@
 """Opens the page of an agent in a browser, and waits until it shows some texts.
 
-`python -m tests.interop.lab.look URL PATTERN...` runs in the network of the agent.
+`python -m tests.interop.lab.look URL PATTERN...` runs in the network of the agent. It prints each
+pattern when it has seen it.
 """
 
 import asyncio
@@ -16,6 +17,7 @@ async def look(place: str, url: str, *patterns: str) -> None:
         await tab.open(url)
         for pattern in patterns:
             await tab.until(f"new RegExp({json.dumps(pattern)}, 's').test(document.body.innerText)")
+            print(pattern, flush=True)
 
 
 if __name__ == "__main__":

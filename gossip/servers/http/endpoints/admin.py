@@ -1,4 +1,4 @@
-"""`/v1/gossip/`: the admin commands of the CLI, over HTTP."""
+"""`/v1/gossip/`: the admin commands of the CLI, and the data of the web page."""
 
 from __future__ import annotations
 
@@ -20,4 +20,8 @@ async def _change(pool: HandlerContext, request: Request) -> Any:
     return await run_command(pool.desk, request.rest, given, WRITE_COMMANDS)
 
 
-ROUTES: Routes = {"gossip/": {"GET": _read, "PUT": _change}}
+async def _page(pool: HandlerContext, request: Request) -> Any:
+    return await pool.page.read(request.query.get("since", ""), request.query.getall("read", []))
+
+
+ROUTES: Routes = {"gossip/": {"GET": _read, "PUT": _change}, "gossip/page": {"GET": _page}}

@@ -6,27 +6,60 @@ export const $ = selector => document.querySelector(selector)
 const isolated = text =>
   text.split(/\u2068(.*?)\u2069/s).map((part, at) => (at % 2 ? make("bdi", {}, part) : part))
 
-/** Creates an element. Attributes that begin with `on` become event listeners. */
+const SVG = ["svg", "path", "rect", "title"]
+
+/** Creates an element. Attributes that begin with `on` become event handlers. */
 export function make(tag, attributes = {}, ...children) {
-  const made = document.createElement(tag)
+  const made = SVG.includes(tag)
+    ? document.createElementNS("http://www.w3.org/2000/svg", tag)
+    : document.createElement(tag)
   for (const [name, value] of Object.entries(attributes)) {
-    if (name.startsWith("on")) made.addEventListener(name.slice(2), value)
+    if (name.startsWith("on")) made[name] = value
     else if (value !== false && value != null) made.setAttribute(name, value === true ? "" : value)
   }
-  made.append(...children.flat().flatMap(nodes))
+  made.append(...nodes(children))
   return made
 }
 
-const nodes = child => {
-  const parts = typeof child === "string" ? isolated(child) : [child]
-  return parts.filter(each => each != null && each !== "")
+const nodes = children =>
+  children
+    .flat(Infinity)
+    .flatMap(child => (typeof child === "string" ? isolated(child) : [child]))
+    .filter(Boolean)
+    .map(each => (typeof each === "string" ? new Text(each) : each))
+
+/** Gives an element these children. It changes only what differs, so that selected text, the focus
+ * and the positions of scroll bars stay. */
+export function write(element, ...children) {
+  const before = [...element.childNodes]
+  for (const wanted of nodes(children)) {
+    const node = before.shift()
+    if (!node) element.append(wanted)
+    else if (node.nodeName !== wanted.nodeName) node.replaceWith(wanted)
+    else if (node instanceof Element) adapt(node, wanted)
+    else if (node.data !== wanted.data) node.data = wanted.data
+  }
+  for (const node of before) node.remove()
 }
 
-/** Sets the text of an element, if it differs. */
-export function write(element, text) {
-  if (element.written !== text) element.replaceChildren(...nodes(text))
-  element.written = text
+function adapt(element, wanted) {
+  for (const name of element.getAttributeNames()) {
+    if (!wanted.hasAttribute(name)) element.removeAttribute(name)
+  }
+  for (const { name, value } of wanted.attributes) {
+    if (element.getAttribute(name) !== value) element.setAttribute(name, value)
+  }
+  element.onclick = wanted.onclick
+  write(element, [...wanted.childNodes])
 }
+
+/** A link to something in a view. */
+export const linkTo = (view, name, ...children) =>
+  make("a", { href: `#/${view}/${encodeURIComponent(name)}` }, children)
+
+/** A list of terms, each with its description. */
+export const facts = pairs =>
+  pairs.map(([term, ...text]) => make("div", {}, make("dt", {}, term), make("dd", {}, text)))
 
 /** A status icon. Its shape and the adjacent text convey the status without color. */
 export const mark = status => make("i", { class: `mark ${status}`, "aria-hidden": "true" })
@@ -56,6 +89,8 @@ export class Rows {
   show(items) {
     const focused = document.activeElement
     const before = this.shown
+    const keys = new Set(items.map(([key]) => key))
+    for (const [key, { element }] of before) if (!keys.has(key)) element.remove()
     this.shown = new Map()
     let next = this.parent.firstElementChild
     for (const [key, item] of items) {
@@ -63,12 +98,10 @@ export class Rows {
       const text = JSON.stringify(item)
       if (text !== row.text) this.fill(row.element, item, key)
       row.text = text
-      before.delete(key)
       this.shown.set(key, row)
       if (row.element === next) next = next.nextElementSibling
       else this.parent.insertBefore(row.element, next)
     }
-    for (const { element } of before.values()) element.remove()
     if (focused !== document.activeElement && this.parent.contains(focused)) {
       focused.focus({ preventScroll: true })
     }

@@ -1,102 +1,139 @@
-// The connection to the agent: reads its event stream, and reconnects when it ends.
+// The page's only way to read from the agent.
+//
+// A visible tab sends one request a second, which the agent answers at once. No request waits for
+// a change, because a browser has only six connections to the agent for all of its tabs. A response
+// has what has changed in the pool, and the state of each report that the tab shows.
 
-const PATIENCE = 15000 // the stream's timeout; the agent sends a keep-alive every 5 s
-const PAUSES = [500, 1000, 2000, 4000]
+const PAUSE = 1000
+const LIVE_FOR = 5000 // after the last response
+const TIMEOUT = 30000
+const TABLES = ["members", "services", "nodes", "news"]
 
-/** The state of the pool, as tables of rows keyed by name. */
-export const pool = {
-  agent: null,
-  distances: new Map(),
-  members: new Map(),
-  services: new Map(),
-  news: new Map(),
-  moved: false, // whether the map needs a redraw
-  clock: 0, // how far the agent's clock is ahead of this one, in seconds
+/** The state of the pool. Each table is a map of rows by name. */
+export const pool = { agent: null }
+
+/** The state of the connection. problem: why the last request has failed. isRefused: whether it
+ * has failed for lack of access. */
+export const link = { answeredAt: -Infinity, problem: "", isRefused: false }
+
+let since = ""
+let clock = 0 // how far the agent's clock is ahead of this one, in seconds
+let readings = new Map()
+let shown = new Map()
+let isUrgent = false
+let wake = () => {}
+
+/** The agent's time, in Unix seconds. */
+export const now = () => Date.now() / 1000 + clock
+
+/** Whether the page shows what the agent knows now. */
+export const isLive = () => !link.problem && Date.now() < link.answeredAt + LIVE_FOR
+
+/** Returns the state of a report, and keeps it up to date for as long as each drawing reads it.
+ *
+ * It has a `value`, or an `error` that says why it has none, or neither before its first result.
+ * `at` is when the agent began to read it. */
+export function read(name, argument = "") {
+  const key = `${name}:${argument}`
+  const reading = shown.get(key) ?? readings.get(key) ?? { name, argument, version: "" }
+  shown.set(key, reading)
+  return "value" in reading || !link.problem ? reading : { error: link.problem }
 }
 
-const TABLES = ["members", "services", "news"]
+/** Runs `draw`. From then on, the agent is asked for exactly the reports that it has read. */
+export function drawing(draw) {
+  shown = new Map()
+  draw()
+  if ([...shown.keys()].some(key => !readings.has(key))) askNow()
+  readings = shown
+}
 
-/** Follows the stream forever. Calls `changed()` after each message, and `lost(why)` before
- * reconnecting. `askToken()` resolves when the user has entered a new token. */
-export async function follow(changed, lost, askToken) {
-  for (let failures = 0; ; failures++) {
-    let why = "The agent has ended the connection."
-    try {
-      await read(() => {
-        failures = 0
-        changed()
-      })
-    } catch (error) {
-      if (error instanceof Denied) {
-        await askToken()
-        continue
-      }
-      why = error instanceof Refused ? error.message : "The agent does not answer."
+/** Stores the token for the life of this tab. */
+export function useToken(token) {
+  sessionStorage.setItem("token", token)
+  askNow()
+}
+
+function askNow() {
+  isUrgent = true
+  wake()
+}
+
+/** Asks the agent for ever, and calls `changed` after each response or failure. */
+export async function follow(changed) {
+  document.addEventListener("visibilitychange", askNow)
+  for (forget(); ; ) {
+    isUrgent = false
+    if (!document.hidden) {
+      await update()
+      changed()
     }
-    lost(why)
-    const pause = PAUSES[Math.min(failures, PAUSES.length - 1)]
-    await new Promise(resolve => setTimeout(resolve, pause))
+    if (isUrgent) continue
+    await new Promise(resolve => {
+      wake = resolve
+      setTimeout(resolve, PAUSE)
+    })
   }
 }
 
-class Refused extends Error {}
-class Denied extends Error {}
+class Failure extends Error {}
+class Refusal extends Failure {}
 
-/** Sends a request to the agent, with the token, which is stored for the life of this tab. */
-export function ask(path, options = {}) {
+async function update() {
+  const asked = [...readings.values()]
+  const query = new URLSearchParams({ since })
+  for (const each of asked) query.append("read", `${each.name}:${each.version}:${each.argument}`)
+  try {
+    take(await ask(query), asked)
+    Object.assign(link, { answeredAt: Date.now(), problem: "", isRefused: false })
+  } catch (error) {
+    link.problem = error instanceof Failure ? error.message : "The agent does not answer."
+    link.isRefused = error instanceof Refusal
+    if (link.isRefused) forget()
+  }
+}
+
+async function ask(query) {
   const token = sessionStorage.getItem("token")
-  let headers
-  try {
-    headers = new Headers(token ? { "X-Consul-Token": token } : {})
-  } catch {
-    throw new Denied() // the token has characters that are invalid in a header
-  }
-  return fetch(path, { ...options, headers })
+  if (/[^ -~]/.test(token ?? "")) throw new Refusal("A token has only ASCII characters.")
+  const response = await fetch(`/v1/gossip/page?${query}`, {
+    headers: token ? { "X-Consul-Token": token } : {},
+    signal: AbortSignal.timeout(TIMEOUT),
+    cache: "no-store",
+  })
+  if (response.ok) return response.json()
+  // The agent gives its reasons in plain text. A page of HTML comes from a proxy.
+  const isPlain = response.headers.get("Content-Type")?.startsWith("text/plain")
+  const reason = isPlain ? (await response.text()).trim().replace(/\.$/, "") : ""
+  if (response.status === 403) throw new Refusal(`${reason || "Permission denied"}.`)
+  throw new Failure(`The agent cannot be read: ${reason || `status ${response.status}`}.`)
 }
 
-async function read(changed) {
-  const silence = new AbortController()
-  let timer
-  const heard = () => {
-    clearTimeout(timer)
-    timer = setTimeout(() => silence.abort(), PATIENCE)
-  }
-  heard()
-  try {
-    const answer = await ask("/ui/stream", { signal: silence.signal, cache: "no-store" })
-    if (answer.status === 403) throw new Denied()
-    if (!answer.ok) throw new Refused(`The agent refuses: ${(await answer.text()).trim()}`)
-    const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader()
-    let text = "",
-      first = true
-    for (;;) {
-      const { done, value } = await reader.read()
-      if (done) return
-      heard()
-      const messages = (text + value).split("\n\n")
-      text = messages.pop()
-      for (const message of messages) {
-        take(JSON.parse(message.slice("data: ".length)), first)
-        first = false
-      }
-      if (!first) changed()
-    }
-  } finally {
-    clearTimeout(timer)
-  }
-}
-
-function take(message, first) {
+function take(message, asked) {
   pool.agent = message.agent
-  pool.clock = message.agent.now - Date.now() / 1000
-  pool.moved ||= first || Boolean(message.distances ?? message.members)
-  if (message.distances) pool.distances = new Map(Object.entries(message.distances))
+  clock = message.agent.now - Date.now() / 1000
+  since = message.version
   for (const name of TABLES) {
-    if (first) pool[name] = new Map()
-    for (const [key, row] of Object.entries(message[name] ?? {})) {
+    if (message.complete) pool[name] = new Map()
+    for (const [key, row] of Object.entries(message.tables[name] ?? {})) {
       if (row === null) pool[name].delete(key)
-      else if (name === "members") pool.members.set(key, { ...row, status: row.display_status })
       else pool[name].set(key, row)
     }
   }
+  for (const [at, report] of message.reports.entries()) {
+    const reading = asked[at]
+    if (report.version !== reading.version) {
+      delete reading.value
+      delete reading.error
+    }
+    Object.assign(reading, report)
+  }
+}
+
+/** A tab without access shows nothing of the pool. */
+function forget() {
+  pool.agent = null
+  since = ""
+  for (const name of TABLES) pool[name] = new Map()
+  readings = new Map()
 }

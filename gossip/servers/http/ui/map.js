@@ -4,7 +4,7 @@
 import { $, make, write } from "./dom.js"
 import { groups } from "./groups.js"
 import { pool } from "./live.js"
-import { TROUBLED, bdi, count } from "./words.js"
+import { TROUBLED, bdi, count, present } from "./words.js"
 
 const NAMED = 3 // more labels of failing members would overlap
 
@@ -13,6 +13,8 @@ const box = $("#map"),
   tip = box.querySelector(".tip")
 const pen = canvas.getContext("2d")
 let spots = []
+let distances = new Map()
+let drawn = ""
 
 /** Hashes a name to a number from 0 to 1. */
 function spread(name, salt) {
@@ -36,6 +38,14 @@ function round(value) {
   return [5, 2, 1].find(each => each * power <= value * 1.001) * power
 }
 
+/** measured: the round-trip times in milliseconds, by member. */
+export function showMap(measured) {
+  distances = measured
+  const state = JSON.stringify([[...pool.members], [...measured]])
+  if (state !== drawn) drawMap()
+  drawn = state
+}
+
 export function drawMap() {
   const { width, height } = box.getBoundingClientRect()
   if (!width || !pool.agent) return
@@ -48,7 +58,7 @@ export function drawMap() {
 
   const [x, y] = [width / 2, height / 2]
   const edge = Math.min(x, y) - 16
-  const times = [...pool.distances.values()].sort((a, b) => a - b)
+  const times = [...distances.values()].sort((a, b) => a - b)
   const far = Math.max(times[Math.floor(times.length * 0.98)] ?? 1, 0.05) * 1.15
   const radius = ms => edge * Math.min(1, Math.log1p((ms * 12) / far) / Math.log1p(12))
   place(x, y, radius)
@@ -145,8 +155,9 @@ let zones = []
 function place(x, y, radius) {
   spots = []
   zones = []
-  const found = groups(pool.members)
-  const all = pool.members.size
+  const members = new Map(present(pool.members))
+  const found = groups(members)
+  const all = members.size
   let turn = -Math.PI / 2
   for (const [text, names] of found) {
     const sector = (2 * Math.PI * names.length) / all
@@ -154,9 +165,9 @@ function place(x, y, radius) {
     if (found.length > 1 && text) zones.push({ text, turn: turn + sector / 2 })
     for (const name of names) {
       const { status } = pool.members.get(name)
-      if (name === pool.agent.name || status === "left") continue
+      if (name === pool.agent.name) continue
       const angle = turn + sector * (gap + (1 - 2 * gap) * spread(name, 7))
-      const ms = pool.distances.get(name)
+      const ms = distances.get(name)
       const far = ms === undefined ? radius(Infinity) : Math.max(radius(ms), 14)
       spots.push({ name, status, ms, x: x + far * Math.cos(angle), y: y + far * Math.sin(angle) })
     }

@@ -1,17 +1,19 @@
 // The overview: problems, services and recent activity.
 
-import { findings, showFindings } from "./doctor.js"
-import { $, Rows, make, mark, spoken, write } from "./dom.js"
-import { pool } from "./live.js"
-import { ago, date, tick } from "./times.js"
+import { showFindings } from "./doctor.js"
+import { $, Rows, facts, linkTo, make, mark, spoken, write } from "./dom.js"
+import { headline } from "./headline.js"
+import { pool, read } from "./live.js"
+import { ago, date } from "./times.js"
 import {
+  LEVELS,
   bdi,
   count,
   digits,
-  headline,
   item,
   joining,
-  reason,
+  present,
+  reasons,
   summary,
   worseFirst,
 } from "./words.js"
@@ -32,26 +34,28 @@ const services = new Rows(
   (box, service) => {
     box.service = service
     if (!box.chosen) box.open = service.status !== "passing"
-    box.firstElementChild.replaceChildren(...line(service))
+    write(box.firstElementChild, line(service))
     open(box)
   },
 )
 
-function line({ name, instances, up, status }) {
+function line({ name, instances, up, status }, what = "instance") {
+  const isKnown = status !== "unknown"
   const cells = instances.slice(0, CELLS).map(each => make("i", { class: each.status }))
   const all = instances.length
+  const part = make("b", {}, isKnown ? `${up}` : "?")
   return [
     mark(status),
     make("b", {}, bdi(name)),
-    make("span", { class: "cells", "aria-hidden": "true" }, cells),
-    make("span", { class: "count", "aria-hidden": "true" }, make("b", {}, `${up}`), ` / ${all}`),
-    spoken(`${status}, ${up} of ${count(all, "instance")} up`),
+    make("span", { class: "cells", "aria-hidden": "true" }, isKnown && cells),
+    make("span", { class: "count", "aria-hidden": "true" }, part, ` / ${all}`),
+    spoken(isKnown ? `${status}, ${up} of ${count(all, what)} up` : count(all, what)),
   ]
 }
 
 /** Renders the content only while it is visible. */
 function open(box) {
-  if (!box.open) return box.lastElementChild.replaceChildren()
+  if (!box.open) return write(box.lastElementChild)
   const { instances } = box.service
   const ill = instances.filter(each => each.status !== "passing")
   const well = instances.slice(ill.length)
@@ -67,12 +71,12 @@ function open(box) {
   if (box.chosen && well.length > passing) {
     more.push(make("p", {}, `and ${count(well.length - passing, "more instance")} that work`))
   }
-  box.lastElementChild.replaceChildren(
+  const why = each => each.reasons.map(text => make("code", {}, text))
+  write(
+    box.lastElementChild,
     ...ill
       .slice(0, failing)
-      .map(each =>
-        make("div", { class: `ill ${each.status}` }, place(each), make("code", {}, each.reason)),
-      ),
+      .map(each => make("div", { class: `ill ${each.status}` }, place(each), why(each))),
     ...well.slice(0, passing).map(each => make("div", {}, place(each))),
     ...more,
   )
@@ -83,7 +87,8 @@ const place = each =>
     "p",
     {},
     mark(each.status),
-    make("a", { href: `#/members/${encodeURIComponent(each.node)}` }, bdi(each.node)),
+    linkTo("members", each.node, bdi(each.node)),
+    make("span", { title: "The ID of the instance" }, each.id !== each.name && bdi(each.id)),
     make("span", {}, each.address.replace(/:0$/, "")),
     make("span", {}, each.tags.map(bdi).join(", ")),
     ago(each.since),
@@ -94,11 +99,12 @@ const news = new Rows(
   () => make("li"),
   (row, one) => {
     const [status, title, text] = item(one)
-    row.replaceChildren(
+    write(
+      row,
       mark(status),
       make("b", {}, title),
       date(one.at),
-      ...(text ? [make("p", {}, text)] : []),
+      text && make("p", {}, text),
     )
   },
 )
@@ -109,66 +115,96 @@ function summaries() {
     .map(([name, row]) => {
       const service = summary(name, row)
       service.instances = service.instances.map(each =>
-        each.status === "passing" ? each : { ...each, reason: reason(each, pool.members) },
+        each.status === "passing" ? each : { ...each, reasons: reasons(each, pool.members) },
       )
       return service
     })
     .sort(worseFirst)
 }
 
-/** again: redraws the page. */
-export function showNow(filter, again) {
-  $("#board").hidden = false
+/** The apps in the form of services, whose instances are their workers. */
+function apps(byMember, doctor) {
+  const workers = new Map()
+  for (const [node, names] of Object.entries(byMember)) {
+    const member = pool.members.get(node)
+    if (!member || ["failed", "left"].includes(member.status)) continue
+    for (const name of names) {
+      const ill = doctor.value?.apps.find(each => each.name === name)?.workers.includes(node)
+      const status = member.status === "alive" && !ill ? "passing" : "warning"
+      if (!workers.has(name)) workers.set(name, [])
+      workers.get(name).push({ node, status })
+    }
+  }
+  return [...workers].sort().map(([name, instances]) => {
+    instances.sort((a, b) => (a.status === "passing") - (b.status === "passing"))
+    const up = instances.filter(each => each.status === "passing").length
+    const found = doctor.value?.apps.find(each => each.name === name)
+    const status = found ? (LEVELS[found.level] ?? "passing") : "unknown"
+    return { name, instances, up, status }
+  })
+}
+
+function app(one) {
+  const row = line({ ...one, name: one.name ?? "Name not known yet" }, "worker")
+  return make("div", { class: "service" }, linkTo("apps", one.name ?? "", row))
+}
+
+export function showNow({ filter }) {
+  const doctor = read("doctor")
   const all = summaries()
   const found = all.filter(({ name, instances }) =>
-    filter(name, ...instances.flatMap(each => [each.node, ...each.tags])),
+    filter(name, ...instances.flatMap(each => [each.node, each.id, ...each.tags])),
   )
   services.show(found.map(each => [each.key, each]))
-  const [title, text] = headline(pool.agent, all, pool.members, findings)
+  const byMember = read("member-apps").value
+  const running = byMember && apps(byMember, doctor)
+  const wanted = (running ?? []).filter(({ name, instances }) =>
+    filter(name ?? "", ...instances.map(each => each.node)),
+  )
+  write($("#app-list"), wanted.map(app))
+  $("#apps-card").hidden = !wanted.length
+  const refused = pool.agent.isolated ? read("refused").value : null
+  const [title, text] = headline(pool, all, running, doctor, refused)
   write($("#headline"), title)
   write($("#because"), text)
   showFacts(all)
-  showFindings(again)
+  showFindings(doctor)
   news.show([...pool.news].reverse())
   $("#news").hidden = !pool.news.size
   $("#no-news").hidden = pool.news.size > 0
+  $("#alone").hidden = present(pool.members).length > 1
+  write($("#join"), joining(pool.agent))
   showEmpty(all.length, found.length)
-  tick()
 }
 
 function showFacts(all) {
-  const states = [...pool.members.values()].map(each => each.status)
-  const gone = states.filter(each => each === "left").length
-  const up = states.filter(each => each !== "left" && each !== "failed").length
-  const times = [...pool.distances.values()].sort((a, b) => a - b)
+  const members = present(pool.members)
+  const up = members.filter(([, each]) => each.status !== "failed").length
+  const times = Object.values(read("distances").value ?? {}).sort((a, b) => a - b)
   const middle = times[times.length >> 1]
   const well = all.filter(each => each.status === "passing").length
-  const facts = [["Members alive", digits(up), `of ${digits(states.length - gone)}`]]
-  if (all.length) facts.push(["Services healthy", digits(well), `of ${digits(all.length)}`])
-  if (middle !== undefined) facts.push(["Round trip", middle.toFixed(1), "ms, median"])
-  $("#facts").replaceChildren(
-    ...facts.map(([name, value, more]) =>
-      make("div", {}, make("dt", {}, name), make("dd", {}, `${value} `, make("small", {}, more))),
-    ),
+  const rows = [["Members alive", digits(up), `of ${digits(members.length)}`]]
+  if (all.length) rows.push(["Services healthy", digits(well), `of ${digits(all.length)}`])
+  if (middle !== undefined) rows.push(["Round trip", middle.toFixed(1), "ms, median"])
+  write(
+    $("#facts"),
+    facts(rows.map(([name, value, more]) => [name, `${value} `, make("small", {}, more)])),
   )
 }
 
 function showEmpty(all, found) {
-  const [seed] = [...pool.members.values()].map(each => each.address)
-  $("#alone").hidden = pool.members.size > 1
-  $("#join").textContent = joining(seed)
   const command = `curl -X PUT -d '{"Name": "web", "Port": 80}'`
   const path = "/v1/agent/service/register"
   const box = $("#no-services")
   $("#services").hidden = !found
   box.hidden = found > 0
-  if (found) return
-  box.replaceChildren(
-    ...(all
-      ? [make("p", {}, "No service has this text in its name, tags or members.")]
-      : [
-          make("p", {}, "Register one at any agent, and it is here at once:"),
-          make("pre", { tabindex: 0 }, `${command} \\\n  ${location.origin}${path}`),
-        ]),
-  )
+  if (all) write(box, make("p", {}, "No service has this text in its name, tags or members."))
+  else if (pool.agent.not_synced) write(box, make("p", {}, "They are not known yet."))
+  else {
+    write(
+      box,
+      make("p", {}, "Register one at any agent, and it is here at once:"),
+      make("pre", { tabindex: 0 }, `${command} \\\n  ${location.origin}${path}`),
+    )
+  }
 }

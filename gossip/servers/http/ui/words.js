@@ -6,6 +6,16 @@ export const digits = new Intl.NumberFormat("en").format
 /** `1 member`, `1,000 members` */
 export const count = (many, thing) => `${digits(many)} ${thing}${many === 1 ? "" : "s"}`
 
+/** `0.25`, `12`, `1,250` */
+export const rounded = value => digits(value < 100 ? +value.toPrecision(2) : Math.round(value))
+
+/** `12 %` */
+export const percent = share => `${rounded(100 * share)} %`
+
+/** A short time: `0.25 ms`, `1.5 s`. */
+export const duration = seconds =>
+  seconds < 1 ? `${rounded(1000 * seconds)} ms` : `${rounded(seconds)} s`
+
 /** A time in one unit: `42 s`, `5 min`. */
 export function span(seconds) {
   if (seconds < 10) return `${Math.max(0, Math.round(seconds * 10) / 10)} s`
@@ -30,6 +40,12 @@ export function list(names, all = names.length) {
 /** The statuses of a member that is in trouble, but has not failed. */
 export const TROUBLED = ["suspect", "silent", "unstable"]
 
+/** The status icon of each level of a finding. */
+export const LEVELS = { FAIL: "critical", WARN: "warning", NOTE: "left", OVER: "left" }
+
+/** The pairs of a name and a member, without those that have left. */
+export const present = members => [...members].filter(([, each]) => each.status !== "left")
+
 /** Why a member failed, as far as this agent knows. */
 export function failure(why) {
   if (!why) return "It does not answer."
@@ -40,18 +56,21 @@ export function failure(why) {
 }
 
 /** Whether an instance is only down because its member has failed, or is silent or unstable. */
-const isCutOff = instance => instance.own !== instance.status
+export const isCutOff = instance => instance.own !== instance.status
 
-/** Why an instance does not pass its checks. */
-export function reason(instance, members) {
-  if (isCutOff(instance)) {
-    const { status, why } = members.get(instance.node) ?? {}
-    if (status === "silent" || status === "unstable") return `${bdi(instance.node)} is ${status}.`
-    return `${bdi(instance.node)} has failed. ${failure(why)}`
-  }
-  const [{ name, type, output }] = instance.problems
-  if (output) return output
-  return type === "ttl" ? "It has not reported yet that it works." : `${bdi(name)} gives no reason.`
+/** A check that does not pass, with its reason. It has no marks of `bdi`, so it can be cut. */
+export function problem({ name, type, output, notes }) {
+  if (type === "maintenance") return `In maintenance: ${notes}`
+  const silence = type === "ttl" ? "it has not reported that it works" : "it gives no reason"
+  return `${name}: ${output || silence}`
+}
+
+/** Why an instance does not pass: the fault of its member, or else each failing check. */
+export function reasons(instance, members) {
+  if (!isCutOff(instance)) return instance.problems.map(problem)
+  const { status, why } = members.get(instance.node) ?? {}
+  if (status === "failed") return [`${bdi(instance.node)} has failed. ${failure(why)}`]
+  return [`${bdi(instance.node)} is ${status === "unstable" ? status : "silent"}.`]
 }
 
 const ORDER = ["critical", "warning", "passing"]
@@ -72,103 +91,27 @@ export function worseFirst(a, b) {
   return share(a) - share(b) || rank(a) - rank(b) || (a.key < b.key ? -1 : 1)
 }
 
-/** The page's headline and its explanation. findings: from `gossip doctor`. */
-export function headline(agent, services, members, findings) {
-  if (!agent.ready) {
-    return [
-      "This agent has not heard from its pool yet",
-      "It goes on calling its seeds. Until one answers, it knows only itself.",
-    ]
-  }
-  if (agent.isolated) {
-    const text = "No other member answers: check its network. What you see here is as it was."
-    return [`${bdi(agent.name)} is cut off from its pool`, text]
-  }
-  const ill = services.filter(each => each.status === "critical")
-  const failed = [...members].filter(([, member]) => member.status === "failed")
-  if (ill.some(isAffected)) return ofAffected(failed, ill, members)
-  if (ill.length) return [ofServices(ill), reasons(ill, members)]
-  const warned = services.filter(each => each.status === "warning")
-  if (warned.length) {
-    const verb = warned.length > 1 ? "work" : "works"
-    const title = `${list(warned.map(each => each.name))} ${verb}, with a warning`
-    return [title, reasons(warned, members)]
-  }
-  if (failed.length) return ofMembers(failed)
-  const fault = findings.find(each => each.level === "FAIL" || isOfApp(each))
-  if (fault && isOfApp(fault)) return ["An app has a problem", bdi(fault.text)]
-  if (fault) return [`Something is wrong at ${bdi(agent.name)}`, bdi(fault.text)]
-  if (!services.length) {
-    return [
-      "No services yet",
-      `${count(members.size, "member")} of the pool, and none has a service.`,
-    ]
-  }
-  return ["Everything works", "Every instance passes its checks, and no member has failed."]
-}
+const isPlain = word => /^\w[\w.@:-]*$/.test(word)
 
-const APP_CODES =
-  /^(blocked|failover|function|handover|job|limit|no-store|overload|owner|shared|store|task-)/
-const isOfApp = finding => finding.level !== "NOTE" && APP_CODES.test(finding.code)
+/** A text as one word of a shell. */
+const quoted = word => (isPlain(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)
 
-const isAffected = service => service.instances.some(isCutOff)
-
-function ofMembers(failed) {
-  const names = failed.map(([name]) => name)
-  if (failed.length === 1) return [`${bdi(names[0])} has failed`, failure(failed[0][1].why)]
-  return [`${count(failed.length, "member")} have failed`, `${list(names)}.`]
-}
-
-/** Lists the cause first, then its consequences. */
-function ofAffected(failed, ill, members) {
-  if (!failed.length) return [ofServices(ill), reasons(ill, members)]
-  const [title, text] = ofMembers(failed)
-  const names = services => list(services.map(each => each.name))
-  const are = services => (services.length === 1 ? "is" : "are")
-  const affected = ill.filter(isAffected)
-  const down = affected.filter(each => !each.up)
-  const others = ill.filter(each => !isAffected(each))
-  return [
-    `${title}; ${count(affected.length, "service")} ${are(affected)} affected`,
-    text +
-      (down.length ? ` ${names(down)} ${are(down)} down.` : "") +
-      (others.length ? ` Checks of ${names(others)} fail for another reason.` : ""),
-  ]
-}
-
-function ofServices(ill) {
-  const [first] = ill
-  if (ill.length > 1) return `${list(ill.map(each => each.name))} have instances that fail`
-  if (!first.up) return `${bdi(first.name)} is down`
-  return `${bdi(first.name)} is down to ${first.up} of ${count(first.instances.length, "instance")}`
-}
-
-function reasons(ill, members) {
-  const told = new Map()
-  for (const service of ill) {
-    for (const instance of service.instances) {
-      if (instance.status !== service.status) continue
-      const text = reason(instance, members).split("\n")[0].slice(0, 160)
-      const nodes = told.get(text) ?? new Set()
-      told.set(text, isCutOff(instance) ? nodes : nodes.add(instance.node))
-    }
-  }
-  const [[text, nodes]] = told
-  const more = told.size > 1 ? " The list below has the other reasons." : ""
-  const where = nodes.size ? `On ${list([...nodes])}: ` : ""
-  return `${where}${text.replace(/[.:\s]+$/, "")}.${more}`
-}
-
-/** The command that starts another member. On other machines it needs an address and the key. */
-export function joining(seed) {
-  const isHere = /^(127\.|\[::1\])/.test(seed)
-  return `gossip agent --join ${seed}${isHere ? "" : " --bind ITS-ADDRESS --key-file gossip.key"}`
+/** The command that starts another member of the agent's pool. */
+export function joining({ address, label, encrypted, datacenter }) {
+  const words = ["gossip agent --join", quoted(address)]
+  if (label) words.push("--label", quoted(label))
+  if (datacenter !== "dc1") words.push("--datacenter", quoted(datacenter))
+  const isLocal = /^(127\.|\[::1\])/.test(address)
+  if (!isLocal) words.push("--bind ITS-ADDRESS")
+  if (encrypted) words.push("--key-file KEY-FILE")
+  else if (!isLocal) words.push("--plaintext")
+  return words.join(" ")
 }
 
 /** The commands that help with a member. They are built here, not parsed from the verdict of
  * `gossip why`, into which a member's name could inject other commands. */
 export function commands(name, verdict) {
-  const word = /^\w[\w.@-]*$/.test(name) ? name : `-- '${name.replaceAll("'", "'\\''")}'`
+  const word = isPlain(name) ? name : `-- ${quoted(name)}`
   const next = [`force-leave ${word}`, "doctor"]
   const named = next.filter(each => verdict.includes(`gossip ${each.split(" ")[0]}`))
   return [`why ${word}`, ...named].map(each => `gossip ${each}`)

@@ -1,0 +1,117 @@
+"""The reports that the web page can ask for, and how often each is read."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from gossip import _internal
+from gossip._admin import app_view, commands
+from gossip._io.randomness import rng
+from gossip._io.tcp_probe import probe_tcp
+from gossip._util.jsonable import to_jsonable
+from gossip.servers.http.ui_readings import Reading, Report
+
+DISTANCE_BATCH = 100
+"""Number of round-trip times computed before yielding to the event loop."""
+
+DOCTOR_SECONDS, LARGE_DOCTOR_SECONDS, SMALL_POOL = 10.0, 60.0, 16
+"""The doctor probes many members. So with more than `SMALL_POOL` live members, it runs only every
+`LARGE_DOCTOR_SECONDS`, unless they have changed."""
+
+APPS_SECONDS, WORKERS_PER_SECOND = 2.0, 50
+"""The workers are asked every `APPS_SECONDS`, or less often if there are too many for that rate."""
+
+PROBED_MAX = 8
+"""Number of members that an isolated agent connects to, to see whether its network works."""
+
+
+def _every(seconds: float) -> Callable[[Reading], float]:
+    return lambda _: seconds
+
+
+async def _distances(reading: Reading) -> dict[str, float]:
+    """The round-trip times that probes have measured, in milliseconds."""
+    node, found = reading.admin.node, {}
+    for number, member in enumerate(node.alive()):
+        distance = _internal.serf(node).measured_rtt(member.name)
+        if distance is not None:
+            found[to_jsonable(member.name)] = round(1000 * distance, 2)
+        if number % DISTANCE_BATCH == 0:
+            await asyncio.sleep(0)
+    return found
+
+
+def _live_names(reading: Reading) -> set[str]:
+    return {member.name for member in reading.admin.node.alive()}
+
+
+async def _doctor(reading: Reading) -> Any:
+    reading.memory["members"] = _live_names(reading)
+    return await app_view.checkup(reading.admin)
+
+
+def _doctor_pause(reading: Reading) -> float:
+    before = reading.memory.get("members", ())
+    is_quiet = len(before) > SMALL_POOL and before == _live_names(reading)
+    return LARGE_DOCTOR_SECONDS if is_quiet else DOCTOR_SECONDS
+
+
+async def _refused(reading: Reading) -> bool:
+    """Whether the machines of the other members answer that nothing listens at their ports."""
+    node = reading.admin.node
+    others = [each for each in node.members() if each.status != "left" and each.name != node.name]
+    probed = rng.sample(others, min(len(others), PROBED_MAX))
+    return {*await asyncio.gather(*(probe_tcp(each.address) for each in probed))} == {"refused"}
+
+
+def _unescaped(shown: str, names: Iterable[str]) -> str:
+    """The page has the bytes of a name that are not UTF-8 as escapes."""
+    found = [name for name in names if to_jsonable(name) == shown]
+    return found[0] if found and shown not in found else shown
+
+
+async def _why(reading: Reading) -> Any:
+    """The argument is a member's status, a blank, and its name."""
+    _, _, shown = reading.argument.partition(" ")
+    name = _unescaped(shown, (member.name for member in reading.admin.node.members()))
+    why = await commands.why(reading.admin, name)
+    return {"story": why["story"], "verdict": to_jsonable(why["verdict"])}
+
+
+async def _keys(reading: Reading) -> list[str]:
+    return [to_jsonable(key) for key in await commands.key_names(reading.admin)]
+
+
+async def _value(reading: Reading) -> str | None:
+    """The value of a key in base64, or None if there is no such key."""
+    key = reading.argument
+    if "\\x" in key:
+        key = _unescaped(key, await commands.key_names(reading.admin))
+    rows = await commands.get(reading.admin, key)
+    return rows[0]["value"] if rows else None
+
+
+async def _apps(reading: Reading) -> Any:
+    at = time.time()
+    return {"at": at, "apps": await app_view.apps(reading.admin.node, reading.memory)}
+
+
+def _apps_pause(reading: Reading) -> float:
+    return max(APPS_SECONDS, len(reading.memory) / WORKERS_PER_SECOND)
+
+
+REPORTS = {
+    "apps": Report(_apps, _apps_pause),
+    "calls": Report(lambda it: commands.calls(it.admin), _every(2.0)),
+    "distances": Report(_distances, _every(5.0)),
+    "doctor": Report(_doctor, _doctor_pause),
+    # However many keys there are, listing them takes at most a tenth of the agent's time.
+    "keys": Report(_keys, lambda it: max(0.5, 10 * it.took)),
+    "member-apps": Report(lambda it: app_view.by_member(it.admin.node, it.memory), _every(1.5)),
+    "refused": Report(_refused, _every(5.0)),
+    "value": Report(_value, _every(0.5)),
+    "why": Report(_why, _every(DOCTOR_SECONDS)),
+}

@@ -1,0 +1,62 @@
+"""An agent's page in a tab, and workers for it to show."""
+
+import asyncio
+import os
+import threading
+from contextlib import asynccontextmanager
+
+import pytest
+
+import gossip
+from tests.support.browser import CHROMIUM, new_tab
+from tests.support.catalog_nodes import node
+
+REQUIRED = os.environ.get("GOSSIP_REQUIRE_BROWSER", "0") not in ("", "0")
+
+
+def needs(program, name):
+    return pytest.mark.skipif(program is None and not REQUIRED, reason=f"needs {name}")
+
+
+IN_CHROMIUM = [pytest.mark.slow, needs(CHROMIUM, "chromium")]
+
+
+@asynccontextmanager
+async def page(place, address, view="now", *, token="", has_faults=False):
+    """has_faults: requests may fail. No other error may appear in the browser's console."""
+    async with new_tab(place) as tab:
+        await tab.size(1280, 800)
+        await tab.open(f"http://{address}/ui#/{view}")
+        if token:
+            await enter_token(tab, token)
+        await tab.shows("live from", "#live")
+        yield tab
+        assert [it for it in tab.problems if not (has_faults and "Failed to load" in it)] == []
+
+
+async def enter_token(tab, token):
+    await tab.shows("enter one", "#ask")
+    await tab.run(f"document.querySelector('#token').value = '{token}'")
+    await tab.click("#ask button")
+
+
+@asynccontextmanager
+async def blockable_worker(name, seed):
+    """A worker of the app `site`, with a loop of its own. Yields a function that blocks that loop,
+    and one that frees it."""
+    loop, is_free, is_over = asyncio.new_event_loop(), threading.Event(), asyncio.Event()
+
+    async def work():
+        own = node(name, seed, driver="thread", app_stall_timeout=600)
+        async with own, gossip.App("site").run(own):
+            await is_over.wait()
+
+    thread = threading.Thread(target=loop.run_until_complete, args=[work()])
+    thread.start()
+    try:
+        yield lambda: loop.call_soon_threadsafe(is_free.wait), is_free.set
+    finally:
+        is_free.set()
+        loop.call_soon_threadsafe(is_over.set)
+        await asyncio.to_thread(thread.join)
+        loop.close()

@@ -1,0 +1,54 @@
+"""Workers of an app that declares one of each kind, all in this process."""
+
+import asyncio
+from contextlib import AsyncExitStack, asynccontextmanager
+from types import SimpleNamespace
+
+import gossip
+
+from .catalog_nodes import node
+
+
+def site():
+    app, views = gossip.App("site"), {}
+
+    @app.function(handover=views, handover_type=dict[str, int])
+    async def count(page: str) -> int:
+        views[page] = views.get(page, 0) + 1
+        return views[page]
+
+    @app.function()
+    async def render(page: str) -> str:
+        if page.startswith("secret"):
+            raise LookupError("a secret text")
+        return page
+
+    @app.every(3600)
+    async def sitemap():
+        pass
+
+    @app.task(keys=["prices", "news"])
+    async def poll(feed: str):
+        await asyncio.Event().wait()
+
+    logins = app.limit("logins", 5, per=60)
+    return SimpleNamespace(app=app, views=views, count=count, render=render, logins=logins)
+
+
+@asynccontextmanager
+async def worker(name, seed, declare=site, **settings):
+    """It hands over its entries, and leaves."""
+    declared = declare()
+    async with node(name, seed, **settings) as declared.node, declared.app.run(declared.node):
+        yield declared
+
+
+@asynccontextmanager
+async def workers(seed, *names, **settings):
+    """They end at once, because the last worker of a limit would wait for a successor."""
+    async with AsyncExitStack() as stack:
+        started = [await stack.enter_async_context(worker(it, seed, **settings)) for it in names]
+        try:
+            yield started
+        finally:
+            await asyncio.gather(*(each.node.close() for each in started))

@@ -1,20 +1,29 @@
-"""Takes the picture of the page in docs/services.md: a small pool, some of it in trouble."""
+"""Takes the pictures of the web page: for docs/services.md a small pool, some of it in trouble, and
+for README an app whose workers are being replaced."""
 
 from __future__ import annotations
 
 import asyncio
+import itertools
+import math
+import random
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
+from typing import Any
 
 import gossip
+from gossip._admin.app_rates import NEW_SECONDS
+from gossip._io.tasks import in_background
 from gossip.catalog import TTL, Services
 from gossip.servers.http import Server
 from tests.support.browser import browser, new_tab
+from tests.support.http_client import server as agent
 from tests.support.nodes import SERF, SLOW_ENOUGH
+from tests.support.site_workers import worker
 from tests.support.waiting import until
 
-PICTURE = Path(__file__).parents[2] / "docs/pictures/page.png"
+PICTURES = Path(__file__).parents[2] / "docs/pictures"
 ZONES = "eu-1a", "eu-1b", "eu-1c"
 OFFERED = {
     "web": range(9),
@@ -47,7 +56,7 @@ async def pool(members: int = 12) -> AsyncIterator[tuple[Server, list[Services]]
         yield server, found
 
 
-async def main(place: str) -> None:
+async def overview(place: str) -> None:
     async with pool() as (server, services), new_tab(place) as tab:
         measured = services[0].node._serf.measured_rtt
         await until(lambda: all(measured(each.node.name) for each in services[1:]))
@@ -60,9 +69,49 @@ async def main(place: str) -> None:
         await tab.until("document.querySelector('#news').textContent.includes('node-12 failed')")
         await tab.until(r"/Round trip\d/.test(document.querySelector('#facts').textContent)")
         await tab.until("document.querySelector('#services .ill')")
-        await tab.picture(PICTURE)
+        await tab.picture(PICTURES / "page.png")
+
+
+async def visit(running: dict[str, Any]) -> None:
+    """Calls the functions of the app at a rate that swells and falls. A few calls fail."""
+    for step in itertools.count():
+        for _ in range(round(5 + 2 * math.sin(step / 60))):
+            site, page = random.choice([*running.values()]), f"page-{random.randrange(2000)}"
+            with suppress(Exception):
+                await site.count.at_owner(page)
+                if random.random() < 0.4:
+                    await site.render.at_owner("secret" if random.random() < 0.01 else page)
+        await asyncio.sleep(0.05)
+
+
+async def apps(place: str) -> None:
+    async with agent("agent") as server, new_tab(place) as tab, AsyncExitStack() as stack:
+        running, stacks = {}, {}
+
+        async def start(name: str) -> None:
+            stacks[name] = await stack.enter_async_context(AsyncExitStack())
+            starting = worker(name, server.services.node, driver="asyncio")
+            running[name] = await stacks[name].enter_async_context(starting)
+
+        for number in range(1, 5):
+            await start(f"web-{number}")
+        await asyncio.gather(*(running["web-1"].count.at_owner(f"page-{it}") for it in range(2000)))
+        async with in_background(visit(running)):
+            await asyncio.sleep(NEW_SECONDS)  # or the charts would begin with the calls above
+            await tab.size(1180, 728)
+            await tab.open(f"http://{server.address}/ui#/apps")
+            await asyncio.sleep(14)
+            for old, new in ("web-1", "web-5"), ("web-2", "web-6"):
+                await start(new)
+                await asyncio.sleep(8)
+                del running[old]
+                await stacks[old].aclose()
+                await asyncio.sleep(8)
+            await tab.picture(PICTURES / "apps.png")
+        await asyncio.gather(*(each.node.close() for each in running.values()))
 
 
 if __name__ == "__main__":
     with browser() as found:
-        asyncio.run(main(found))
+        asyncio.run(overview(found))
+        asyncio.run(apps(found))

@@ -65,7 +65,7 @@ async def first_pick(node: gossip.Node) -> float:
 
 async def costs() -> dict[str, float]:
     async with invented_pool.node(MEMBERS) as node, Services(node) as services:
-        numbers, ring = count(2), gossip.Ring(node)
+        numbers, ring = count(2), gossip.Ring(node, where={})
 
         def update() -> None:
             invented_pool.announce(node, 1, incarnation=next(numbers))

@@ -56,7 +56,7 @@ async def costs() -> dict[str, float]:
         assert len(node.alive(role="web")) == MEMBERS // 2
         assert len(services.find("web", passing=True)) == INSTANCES
         assert len(node.state.find("key/")) == RECORDS
-        ring = gossip.Ring(node)
+        ring = gossip.Ring(node, where={})
         assert len(ring.members()) == MEMBERS
         known = {"a": node}
         looks: dict[str, Callable[[], object]] = {

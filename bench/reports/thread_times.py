@@ -105,7 +105,7 @@ def main() -> int:
     node = gossip.blocking.Node("a", bind="127.0.0.1:0", **settings).start()
     services = Services(node)
     fill(node, services)
-    things = node, services, node.state, gossip.Ring(node)
+    things = node, services, node.state, gossip.Ring(node, where={})
     missed = False
     print(f"{'reads a second':36}{'one thread':>12}{'two':>12}{'ratio':>7}{'busy':>6}")
     for read in READS:

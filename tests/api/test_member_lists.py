@@ -128,7 +128,7 @@ async def test_calls_with_a_small_answer_run_no_function_for_each_member():
     async with serf_node("a", **QUIET) as node:
         receive(node, *(alive(n, role="db" if n else "web") for n in range(500)))
         await until(lambda: not node._driver.core.waiting, every=0)
-        ring, watch = gossip.Ring(node), node.watch_answering()
+        ring, watch = gossip.Ring(node, where={}), node.watch_answering()
         ring.members(), await anext(watch)
         receive(node, alive(0, 2, role="web", zone="x"))
         with python_calls() as called:

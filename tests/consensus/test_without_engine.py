@@ -88,19 +88,6 @@ async def test_a_program_can_take_away_every_tag_that_it_gave():
         assert node.local_member.meta == encode_tags({})
 
 
-async def test_fencing_tokens_do_not_rise_when_another_server_comes():
-    async with (
-        gossip.Node("a", bind="127.0.0.1:0") as a,
-        gossip.Node("b", bind="127.0.0.1:0", seeds=[str(a.address)]) as b,
-    ):
-        await a.wait_for(2, timeout=10)
-        ring = gossip.Ring(a, where=lambda member: member.name == "a")
-        before, told = ring.fence("x"), a.events(*CHANGES, snapshot=False)
-        await set_tag(b, "raft", tag_of(4000, "a1" * 8, ""))
-        assert peer_of((await told.get(timeout=10)).member, "raft")
-        assert ring.fence("x") == before
-
-
 @pytest.mark.parametrize("coalesce", [0.0, 0.1])
 async def test_only_groups_see_that_a_server_has_come(coalesce):
     settings = gossip.NodeConfig(

@@ -83,7 +83,7 @@ def replay(events, members):
 async def test_late_listeners_do_not_get_the_last_update_of_a_member_that_has_left(settings):
     async with started(state=True, **settings) as node:
         receive(node, *drain_and_leave(1))
-        ring, events, services = gossip.Ring(node), node.events(), Services(node)
+        ring, events, services = gossip.Ring(node, where={}), node.events(), Services(node)
         delayed = node.events(grace=3600)
         catalog = services.look()
         await settle(node)
@@ -110,7 +110,7 @@ async def test_listeners_that_begin_at_any_moment_end_with_the_live_members(sett
             receive(node, *(random_claim(rng, 4, step + 2) for _ in range(rng.randrange(12))))
             action = rng.randrange(7)
             if action == 0:
-                rings.append(gossip.Ring(node))
+                rings.append(gossip.Ring(node, where={}))
             elif action == 1:
                 readers.append((node.events(), {}))
             elif action == 2:
@@ -189,7 +189,7 @@ async def test_a_snapshot_does_not_show_a_failure_that_grace_still_hides():
 
 async def test_the_changes_of_a_ring_include_those_that_it_has_not_seen_yet():
     async with started() as node:
-        ring = gossip.Ring(node)
+        ring = gossip.Ring(node, where={})
         receive(node, *map(alive, range(2, 30)))
         assert len(ring.members()) == 3
         changes, joined = ring.changes(), 0
@@ -203,7 +203,7 @@ async def test_a_ring_that_another_thread_makes_follows_from_its_snapshot(loop_r
     async with started() as node:
         receive(node, *drain_and_leave(1))
         rings = []
-        thread = threading.Thread(target=lambda: rings.append(gossip.Ring(node)))
+        thread = threading.Thread(target=lambda: rings.append(gossip.Ring(node, where={})))
         thread.start()
         thread.join()
         receive(node, alive(2))

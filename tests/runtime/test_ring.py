@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 import gossip
-from gossip.events import MemberFailed, MemberJoined, MemberLeft
+from gossip.events import MemberFailed, MemberJoined
 from gossip.members import Address, Member
-from tests.support.nodes import blocking_node, next_of, node, serf_node
+from tests.support.nodes import blocking_node, node, serf_node
 
 pytestmark = pytest.mark.sockets
 
@@ -64,57 +64,6 @@ async def test_a_member_that_was_restarted_is_told_also_when_both_events_waited(
         change = await anext(changes)
         assert (change.joined, change.left) == ((b,), (b,))
         assert change.before == change.after
-
-
-async def test_the_number_of_a_key_rises_with_each_owner_and_is_given_to_the_owner_alone() -> None:
-    async with serf_node("a") as a, serf_node("b", a) as b:
-        rings = {"a": gossip.Ring(a), "b": gossip.Ring(b)}
-        await all_see("ab", *rings.values())
-        key = next(key for key in KEYS if rings["a"].owner(key).name == "b")
-        first = rings["b"].fence(key)
-        assert first is not None
-        assert rings["a"].fence(key) is None
-        assert rings["b"].fence(key) == first
-        left = a.events(MemberLeft)
-        await b.leave()
-        await next_of(left, MemberLeft, member="b")
-        second = rings["a"].fence(key)
-        assert second is not None
-        assert second > first
-
-
-async def test_who_is_cut_off_keeps_its_number_and_who_takes_over_gets_a_higher_one() -> None:
-    """So a store lets the former owner write no more, although it still thinks it may."""
-    async with node("a") as a:
-        ring = gossip.Ring(a)
-        others = [Member(f"n{number}", Address("10.0.0.2", number)) for number in range(4)]
-        for other in others:
-            a._event_bus.publish(MemberJoined(other))
-        mine = next(key for key in KEYS if ring.owner(key).name == "a")
-        theirs = next(key for key in KEYS if [one.name for one in ring.replicas(key, 2)][1] == "a")
-        number = ring.fence(mine)
-        assert ring.fence(theirs) is None
-        for other in others:
-            a._event_bus.publish(MemberFailed(other, "a", 0, 1.0))
-        taken = ring.fence(theirs)
-        assert number is not None
-        assert taken is not None
-        assert ring.fence(mine) == number
-        assert taken > number
-        a._event_bus.publish(MemberJoined(others[0]))  # it may have thought to own all
-        again = ring.fence(mine)
-        assert again is None or again > taken
-
-
-async def test_a_number_rises_when_others_held_the_owner_for_failed() -> None:
-    async with serf_node("a") as a:
-        ring = gossip.Ring(a)
-        before = ring.fence("x")
-        await a.set_tags({"now": "another incarnation"})
-        after = ring.fence("x")
-        assert before is not None
-        assert after is not None
-        assert after > before
 
 
 def test_a_ring_without_asyncio_is_used_from_any_thread() -> None:

@@ -40,7 +40,6 @@ def look(node: gossip.Node | gossip.blocking.Node, ring: gossip.Ring[Any]) -> No
     assert [member.name for member in node.alive(role="web")] == ["a"]
     assert node.member("b").name == "b"
     assert ring.owner("user:42").name == "a"
-    assert ring.fence("user:42")
     assert node.stats().packets_received >= 0
     assert node.why("b").member.name == "b"
     node.problems()

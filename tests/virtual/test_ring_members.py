@@ -1,4 +1,4 @@
-"""Which members a ring has: by tags, and with a warning if agents are among programs."""
+"""Which members a ring has: those with its tags, or else all except agents."""
 
 import asyncio
 
@@ -34,26 +34,22 @@ async def test_keywords_choose_members_as_alive_does_and_add_to_where(world):
 
 
 @gossip.sim.test(seeds=1)
-async def test_a_ring_of_all_members_keeps_agents_and_warns_once(world, caplog):
-    node = (await world.run(member, "web", {"tags": {"role": "web"}})).node
+async def test_agents_own_no_keys_unless_the_ring_selects_them(world):
+    node = (await world.run(member, "web", {})).node
     ring = gossip.Ring(node)
     assert names(ring) == ["web"]
-    for count, name in enumerate(["agent-1", "agent-2"], 2):
-        await world.run(member, name, AGENT)
-        await node.wait_for(count)
-        assert name in {ring.owner(str(key)).name for key in range(50)}
-    assert names(gossip.Ring(node, role="web")) == ["web"]
-    assert len(names(gossip.Ring(node, where={}))) == 3
-    assert len(names(gossip.Ring(node))) == 3  # a second ring does not repeat the warning
-    (warning,) = caplog.messages
-    assert "agent-1" in warning
-    assert "where=" in warning
+    for name in "agent-1", "agent-2":
+        await world.run(member, name, AGENT | {"tags": {"role": name}})
+    await node.wait_for(3)
+    assert {ring.owner(str(key)).name for key in range(50)} == {"web"}
+    assert names(gossip.Ring(node)) == ["web"]
+    assert names(gossip.Ring(node, role="agent-1")) == ["agent-1"]
+    assert names(gossip.Ring(node, where=lambda member: True)) == ["agent-1", "agent-2", "web"]
 
 
 @pytest.mark.parametrize("settings", [{}, AGENT], ids=["programs", "agents"])
 @gossip.sim.test(seeds=1)
-async def test_a_ring_of_one_kind_does_not_warn(world, caplog, settings):
+async def test_a_ring_of_one_kind_has_all_members(world, settings):
     _, host = [await world.run(member, name, settings) for name in "ab"]
     await host.node.wait_for(2)
     assert names(gossip.Ring(host.node)) == ["a", "b"]
-    assert not caplog.messages

@@ -29,16 +29,19 @@ async def test_an_agent_finds_all_that_its_folders_hold(version, kind):
                 await site.start("b")
                 await site.start("c", datacenter="dc2")
             shutil.move(unpack(version, f"agent-{kind}", place) / "a", place)
-            if kind == "signed":  # the rules must come from their own file
-                Path(place, "a/data/shared.db").rename(Path(place, "shared.db"))
-                await agents.check_intentions(agent := await site.start("a"))
-                await agent.stop()
-                for file in Path(place).glob("a/data/shared.db*"):
-                    file.unlink()
-                Path(place, "shared.db").rename(Path(place, "a/data/shared.db"))
             await agents.check(agent := await site.start("a"), version)
             if remembers:
                 await agents.has_neighbors(agent)
+
+
+@pytest.mark.cell(1)
+@pytest.mark.parametrize("version", releases_with("intentions"))
+async def test_signed_intentions_come_back_from_their_own_file(version):
+    with tempfile.TemporaryDirectory() as place:
+        shutil.move(unpack(version, "agent-signed", place) / "a", place)
+        Path(place, "a/data/shared.db").unlink()
+        async with agents.site_of_agents(version, "signed", Path(place), hosts=70) as site:
+            await agents.check_intentions(await site.start("a"))
 
 
 @pytest.mark.cell(1)

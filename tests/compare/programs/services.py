@@ -42,9 +42,15 @@ async def run_member(name, catalogs):
         await asyncio.Event().wait()
 
 
+async def no_wait(*_):
+    pass
+
+
 async def serve_http(catalog):
     """`Server.start` opens a real socket, so aiohttp calls the server's handler instead."""
-    handler = web.Server(Server(catalog).api.handle)
+    api = Server(catalog).api
+    api._wait = no_wait  # it needs a connection of that socket, and no lookup here blocks
+    handler = web.Server(api.handle)
     return await asyncio.get_running_loop().create_server(handler, "127.0.0.1", 8500)
 
 

@@ -72,7 +72,7 @@ class Shop:
         async def add(key: str, item: int) -> None:
             entries.setdefault(key, []).append(item)
 
-        @app.function()
+        @app.function(handover=entries)
         async def read(key: str) -> list[int]:
             return entries.get(key, [])
 

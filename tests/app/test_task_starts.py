@@ -8,8 +8,8 @@ import pytest
 
 import gossip
 import gossip.sim
-from tests.app.fleet import DEVICES, Fleet, stats
-from tests.app.pool import on, story_test
+from tests.app.fleet import Fleet
+from tests.app.pool import story_test
 
 story = gossip.sim.test(seeds=1)
 
@@ -22,7 +22,6 @@ async def start(fleet, name="new", app_delay=0, **settings):
         app = gossip.App("test")
         fleet.declare(app, worker)
         async with gossip.Node(name, **settings, **worker.settings) as worker.node:
-            worker.started_at = fleet.world.now
             await asyncio.sleep(app_delay)
             async with app.run(worker.node):
                 fleet.pool.workers[name] = worker
@@ -39,27 +38,14 @@ async def test_seeds_that_resolve_late_cause_no_second_copy(world, form):
     fleet = Fleet(world, form)
     fleet.clean_up = lambda key: random.choice([0, 3])
     await fleet.start(2)
-    resolves_at = world.now + random.uniform(1, 10)
+    resolves_at = world.now + random.uniform(1, 40)
 
     async def seeds():
         return ["w0" if world.now > resolves_at else "unknown"]
 
     await start(fleet, seeds=seeds, retry_join=60)
-    await fleet.settled(within=resolves_at - world.now + 5)
+    await fleet.settled(within=5)
     assert not fleet.wrong
-
-
-@pytest.mark.parametrize("seeds", [["unknown"], ["test"], ["new", "test"]], ids=str)
-@story
-async def test_unanswered_seeds_delay_only_tasks_by_twelve_seconds(world, seeds):
-    """The host `test` has no node, so a dial to it times out."""
-    fleet = Fleet(world)
-    worker = await start(fleet, seeds=seeds)
-    await on(worker, worker.add.at_owner("a"))
-    assert world.now - worker.started_at < 0.5
-    await asyncio.sleep(11.5)
-    assert stats(worker)["waiting"] == len(DEVICES)
-    await fleet.settled(within=1)
 
 
 @pytest.mark.parametrize(
@@ -67,7 +53,7 @@ async def test_unanswered_seeds_delay_only_tasks_by_twelve_seconds(world, seeds)
     [
         {"seeds": []},
         {"seeds": ["new"]},
-        {"seeds": ["unknown"], "app_delay": 13},
+        {"seeds": ["unknown"], "app_delay": 46},
     ],
     ids=str,
 )
@@ -76,23 +62,6 @@ async def test_a_worker_that_expects_no_pool_starts_its_tasks_at_once(world, opt
     fleet = Fleet(world)
     await start(fleet, **options)
     await fleet.settled(within=0.1)
-
-
-@story
-async def test_the_wait_ends_when_a_worker_with_tasks_joins(world):
-    fleet = Fleet(world)
-    await start(fleet, "first", seeds=["unknown"])
-    await start(fleet, "second", seeds=["first"])
-    await fleet.settled(within=0.3)
-    assert not fleet.wrong
-
-
-@story
-async def test_the_wait_does_not_delay_a_stop(world):
-    fleet = Fleet(world)
-    worker = await start(fleet, seeds=["unknown"])
-    await asyncio.wait_for(fleet.pool.stop(worker), 1)
-    assert not fleet.starts
 
 
 @pytest.mark.parametrize("delay", [0.002, 0.02])

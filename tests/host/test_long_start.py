@@ -20,9 +20,10 @@ import os, socket
 import gossip
 
 def getaddrinfo(host, *arguments, real=socket.getaddrinfo, **options):
-    if host == "pool" and not os.path.exists("dns"):
+    is_pool = str(host).startswith("pool")
+    if is_pool and not os.path.exists("dns"):
         raise socket.gaierror(socket.EAI_AGAIN, "down")
-    return real("127.0.0.1" if host == "pool" else host, *arguments, **options)
+    return real("127.0.0.1" if is_pool else host, *arguments, **options)
 
 socket.getaddrinfo = getaddrinfo
 """
@@ -31,6 +32,17 @@ PROGRAMS = {
 from fastapi import FastAPI
 from gossip.contrib.fastapi import lifespan
 app = FastAPI(lifespan=lifespan(gossip.Node, gossip.App("site")))
+""",
+    "default": """
+del os.environ["GOSSIP_SEED_WAIT"]
+os.environ["GOSSIP_SEEDS"] = "pool.example"
+from fastapi import FastAPI
+from gossip.contrib.fastapi import lifespan
+site = gossip.App("site")
+@site.function()
+async def echo(text: str) -> str:
+    return text
+app = FastAPI(lifespan=lifespan(gossip.Node, site))
 """,
     "wsgi": """
 node = gossip.ProcessNode()
@@ -59,6 +71,7 @@ SERVERS = {
     "gunicorn": f"{GUNICORN} wsgi:app",
     "gunicorn with uvicorn": f"{GUNICORN} -k uvicorn.workers.UvicornWorker asgi:app",
     "uvicorn": f"{UVICORN} asgi:app",
+    "an app without the setting": f"{GUNICORN} -k uvicorn.workers.UvicornWorker default:app",
     "uvicorn with ProcessNode": f"{UVICORN} --interface wsgi --lifespan off wsgi:app",
 }
 
@@ -105,7 +118,7 @@ def assert_no_response(server):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [*SERVERS][:3])
+@pytest.mark.parametrize("name", [*SERVERS][:4])
 async def test_workers_outlast_their_masters_timeout_and_then_serve(tmp_path, name):
     # This starts gunicorn's timeout at the fork, as its releases before 22 do.
     (tmp_path / "gunicorn.conf.py").write_text("def post_fork(_, worker): worker.notify()")

@@ -39,11 +39,13 @@ async def test_a_filter_on_consuls_own_tags_hides_no_member_and_warns(caplog):
             assert caplog.text.count("agent/members does nothing") == warnings
 
 
-async def test_a_write_with_a_namespace_header_warns_once(caplog):
+@pytest.mark.parametrize("header", ["X_Consul_Namespace", "X_Consul_Partition"])
+async def test_a_namespace_in_a_header_is_refused(header):
     async with server("a") as a:
-        for name, warnings in ("default", 0), ("team", 1), ("team", 1):
-            assert (await ask(a.address, "kv/a", b"1", X_Consul_Namespace=name)).json is True
-            assert caplog.text.count("X-Consul-Namespace does nothing") == warnings
+        assert (await ask(a.address, "kv/a", b"1", **{header: "default"})).json is True
+        assert (await ask(a.address, "kv/a", b"2", **{header: "team"})).status == 400
+        assert (await ask(a.address, "kv/a?raw")).body == b"1"  # which is now in the cache
+        assert (await ask(a.address, "kv/a?raw", **{header: "team"})).status == 400
 
 
 async def test_an_external_check_that_names_another_node_warns(caplog):

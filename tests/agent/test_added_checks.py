@@ -14,8 +14,11 @@ from tests.support.catalog_nodes import no_room
 pytestmark = pytest.mark.sockets(runs=1)
 
 WEB = {"name": "web", "port": 80, "check": {"ttl": "1h", "status": "passing"}}
-BROKEN = {**WEB, "port": "eighty"}
 MAINTENANCE = "_service_maintenance:web"
+
+
+def with_check(name, id):
+    return {"name": name, "check": {"id": id, "ttl": "1h", "status": "passing"}}
 
 
 @pytest.fixture
@@ -53,11 +56,12 @@ async def test_they_stay_when_a_file_replaces_a_registration(agent):
     assert found == {"service:web": "passing", "queue": "critical"}
 
 
-async def test_they_wait_for_a_definition_that_is_invalid_but_not_for_one_that_is_gone(agent):
+async def test_they_wait_for_a_service_that_is_blocked_but_not_for_one_that_is_gone(agent):
     async with agent(WEB) as a:
         await a.catalog.maintain("web")
-    async with agent(BROKEN) as a:
-        assert (dict(a.catalog.own), statuses(a)) == ({}, {})
+        await a.catalog.add_check(TTL(3600, id="taken"))
+    async with agent(with_check("web", "taken")) as a:
+        assert not a.catalog.own
         await a.reload(WEB)
         assert MAINTENANCE in statuses(a)
     async with agent():
@@ -67,17 +71,15 @@ async def test_they_wait_for_a_definition_that_is_invalid_but_not_for_one_that_i
 
 
 async def test_a_check_that_cannot_come_back_does_not_cost_the_service(agent, caplog):
-    def with_check(name, id):
-        return {"name": name, "check": {"id": id, "ttl": "1h", "status": "passing"}}
-
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
         async with agent(WEB) as a:
             for check in TTL(3600, id="own"), TTL(3600, id="of-db"), PID(process.pid, id="pid"):
                 await a.catalog.add_check(check, service_id="web")
-        async with agent(with_check("db", "of-db"), BROKEN) as a:
+            await a.catalog.add_check(TTL(3600, id="taken"))
+        async with agent(with_check("db", "of-db"), with_check("web", "taken")) as a:
             process.communicate()
             await a.reload(with_check("db", "of-db"), with_check("web", "own"))
-            assert statuses(a) == {"own": "passing", "of-db": "passing"}
+            assert statuses(a) == {"own": "passing", "of-db": "passing", "taken": "critical"}
     assert all(f"check {id} is left out" in caplog.text for id in ("of-db", "pid"))
 
 

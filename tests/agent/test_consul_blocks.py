@@ -45,18 +45,33 @@ def test_the_keys_of_dns_config_are_merged_across_blocks_files_and_flags(load):
     [
         ({"service_ttl": {"*": "5s"}}, "dns_config.service_ttl does nothing here"),
         ({"allow_stale": False}, "dns_config.allow_stale does nothing here"),
-        ({"only_pasing": True}, "only_pasing is unknown; did you mean only_passing?"),
-        ({"only_passing": "perhaps"}, "only_passing is ignored: it must be True or False"),
-        ({"udp_answer_limit": 0}, "udp_answer_limit is ignored: it must be 1 to"),
-        ("on", "dns_config is ignored: it must be an object"),
     ],
 )
-def test_an_agent_starts_with_a_dns_config_that_it_cannot_use(load, block, warning):
+def test_an_agent_starts_with_a_dns_config_that_does_nothing(load, block, warning):
     settings = load(a_json=json.dumps({"dns_config": block}))
     [text] = settings.warnings
     assert warning in text
-    assert settings.is_impaired == ("does nothing here" not in warning)
     assert dns_options(settings.agent) == Options()
+
+
+@pytest.mark.parametrize(
+    ("block", "error"),
+    [
+        ({"only_pasing": True}, "only_pasing: there is no such setting; did you mean only_passing"),
+        ({"only_passing": "perhaps"}, "only_passing: must be True or False"),
+        ({"udp_answer_limit": -1}, "udp_answer_limit: must be 1 to"),
+        ("on", "dns_config: must be an object"),
+    ],
+)
+def test_a_fault_in_dns_config_is_refused(load, block, error):
+    with pytest.raises(ConfigError, match=f"a.json, line 1: .*{error}"):
+        load(a_json=json.dumps({"dns_config": block}))
+
+
+def test_what_consul_takes_for_unset_is_accepted(load):
+    given = {"dns_config": {"udp_answer_limit": 0}, "node_meta": {"rack": None}}
+    settings = load(a_json=json.dumps(given))
+    assert (dns_options(settings.agent), settings.node_config().tags) == (Options(), {"rack": ""})
 
 
 def test_node_meta_becomes_tags_and_replaces_none(load):
@@ -98,15 +113,16 @@ def test_node_meta_is_used_beside_a_damaged_tags_file(load, tmp_path_factory, te
     assert settings.node_config().tags == {"rack": "7"}
 
 
-@pytest.mark.parametrize(
-    "pair", [{"gs": "1"}, {"gossip.ch": "a"}, {"": "a"}, {"a": ["b"]}, {"a": "\ud800"}]
-)
-def test_an_agent_starts_without_the_node_meta_that_cannot_be_a_tag(load, pair):
-    settings = load(a_json=json.dumps({"node_meta": {**pair, "rack": "1"}}))
+@pytest.mark.parametrize("pair", [{"gs": "1"}, {"gossip.ch": "a"}, {"": "a"}, {"a": ["b"]}])
+def test_node_meta_that_cannot_be_a_tag_is_refused(load, pair):
+    with pytest.raises(ConfigError, match="line 1: node_meta"):
+        load(a_json=json.dumps({"node_meta": {**pair, "rack": "1"}}))
+
+
+def test_node_meta_that_does_not_fit_is_named(load):
+    settings = load(a_json=json.dumps({"node_meta": {"a": "\ud800", "rack": "1"}}))
     assert settings.node_config().tags == {"rack": "1"}
-    [text] = settings.warnings
-    assert "ignored" in text
-    assert settings.is_impaired
+    assert (settings.warnings[0].endswith("ignored: a"), settings.is_impaired) == (True, True)
 
 
 def test_long_node_meta_leaves_room_for_the_tag_of_raft(load):

@@ -1,7 +1,8 @@
-"""Reloads with faulty files, or after changes by hand. There a reload differs from a start."""
+"""Reloads after changes by hand. There a reload differs from a start."""
 
 import pytest
 
+import gossip
 from gossip.catalog import TTL
 from tests.agent.catalog_agent import catalog_agent, statuses
 
@@ -16,22 +17,14 @@ def owners(agent):
     return {id: check.service_id for id, check in agent.catalog.own_checks.items()}
 
 
-async def test_a_check_moves_only_when_its_new_service_exists(tmp_path, caplog):
-    async with catalog_agent(tmp_path, WEB, checks=[CHECK | {"service_id": "web"}]) as a:
-        moved = [CHECK | {"service_id": "db"}]
-        await a.reload(WEB | {"port": 80}, checks=moved)
+async def test_a_reload_fails_until_all_definitions_are_registered(tmp_path):
+    async with catalog_agent(tmp_path) as a:
+        await a.catalog.register("web", check=TTL(3600, id="c"))
+        with pytest.raises(gossip.StateError, match="service db from the files is not registered"):
+            await a.reload(DB | INNER)
         assert owners(a) == {"c": "web"}
-        assert "the check c from the files is not registered" in caplog.text
-        await a.catalog.register("db")
-        await a.reload(WEB, checks=moved)
-        assert owners(a) == {"c": "db"}
-
-
-async def test_a_copy_of_a_check_does_not_take_it_from_its_service(tmp_path):
-    async with catalog_agent(tmp_path, DB, WEB | INNER) as a:
-        await a.reload(DB | INNER, WEB | INNER)
-        assert owners(a) == {"c": "web"}
-        await a.reload(DB | INNER, WEB)  # retries db, although its definition is unchanged
+        await a.catalog.deregister("web")
+        await a.reload(DB | INNER)  # retries db, although its definition is unchanged
         assert owners(a) == {"c": "db"}
 
 

@@ -91,9 +91,8 @@ def test_all_kinds_of_files_define_the_same(tmp_path: Path, name: str, text: str
 
 def test_those_of_several_files_add_up_and_scripts_must_be_allowed(tmp_path: Path) -> None:
     script = 'service { name = "b" check { args = ["/bin/true"] interval = "5s" } }'
-    found = settings(tmp_path, a_hcl='service { name = "a" }', b_hcl=script)
-    assert list(found.definitions.services) == ["a"]
-    assert "enable_local_script_checks" in found.skipped[0]
+    with pytest.raises(gossip.ConfigError, match="enable_local_script_checks"):
+        settings(tmp_path, a_hcl='service { name = "a" }', b_hcl=script)
     defined = read(tmp_path, c_toml="enable_local_script_checks = true")
     assert defined.services["b"]["check"] == [Script(["/bin/true"], interval=5.0)]
     assert list(defined.services) == ["a", "b"]
@@ -118,26 +117,44 @@ def test_a_file_that_cannot_be_read_is_named_with_the_line(
 
 
 @pytest.mark.parametrize(
-    ("text", "said", "kept"),
+    ("text", "said"),
     [
-        ('{"name": "a", "port": "80"}', "line 2: service a is ignored: service.port must be", []),
-        ("{}", "line 1: service is ignored: ", []),
-        ("5", "service must be an object", []),
-        ('{"name": "ok"}', "two with the id 'ok'", []),
-        ('{"name": "a", "check": {"tcp": "x", "interval": "1s"}}', "host:p", []),
-        (f'{{"name": "a", "checks": [{TWICE}, {TWICE}]}}', "two with the id 'c'", []),
-        ('{"name": "a", "check": {"script": "x", "interval": "1s"}}', "a is ignored", []),
-        ('{"name": "a", "prot": 80}', "line 2: service a: service.prot is unknown", ["a"]),
-        ('{"name": "a", "kind": "ingress-gateway"}', "Kind is connect-proxy or mesh", ["a"]),
+        ('{"name": "a", "port": "80"}', "line 2: service a: service.port must be"),
+        ("{}", "line 1: service: "),
+        ("5", "service must be an object"),
+        ('{"name": "ok"}', "two with the id 'ok'"),
+        ('{"name": "a", "check": {"tcp": "x", "interval": "1s"}}', "host:p"),
+        (f'{{"name": "a", "checks": [{TWICE}, {TWICE}]}}', "two with the id 'c'"),
+        ('{"name": "a", "check": {"script": "x", "interval": "1s"}}', "script is not supported"),
+        ('{"name": "a", "chek": {"ttl": "9s"}}', "line 2: service a: service.chek is unknown"),
+        ('{"name": "a", "kind": "ingress-gateway"}', "Kind is connect-proxy or mesh"),
+        ('{"name": "a", "check": {"ttl": "9s", "tcp_use_tls": true}}', "only connects"),
     ],
 )
-def test_a_fault_costs_one_service_or_one_field(
-    tmp_path: Path, text: str, said: str, kept: list[str]
-) -> None:
-    found = settings(tmp_path, a_json=f'{{"services": [{{"name": "ok"}},\n{text}]}}')
-    assert list(found.definitions.services) == ["ok", *kept]
-    (left_out,) = found.skipped
-    assert said in left_out
+def test_any_fault_in_a_definition_is_refused(tmp_path: Path, text: str, said: str) -> None:
+    with pytest.raises(gossip.ConfigError) as refused:
+        settings(tmp_path, a_json=f'{{"services": [{{"name": "ok"}},\n{text}]}}')
+    assert said in str(refused.value)
+
+
+def test_what_consul_accepts_in_a_definition_works(tmp_path: Path) -> None:
+    check = {"tcp": ":81", "interval": "1s"}
+    given = {"name": "a", "address": "0.0.0.0", "meta": [{"a": "1"}, {"b": "2"}], "check": check}
+    found = read(tmp_path, a_json=json.dumps({"service": given})).services["a"]
+    assert (found["address"], found["meta"]) == ("", {"a": "1", "b": "2"})
+    assert found["check"] == [TCP("localhost:81", interval=1.0)]
+
+
+def test_a_separate_check_needs_a_service_of_the_files(tmp_path: Path) -> None:
+    check = 'check {{ id = "c" ttl = "9s" service_id = "{}" }}'.format
+    service = 'service { name = "web" id = "web-1" connect { sidecar_service {} } }'
+    for owner in "", "web-1", "web-1-sidecar-proxy":  # the check's file is read first
+        assert read(tmp_path, a_hcl=check(owner), b_hcl=service).checks["c"]["service_id"] == owner
+    with pytest.raises(gossip.ConfigError, match=r"a.hcl, line 1: .* service with the id 'web'"):
+        read(tmp_path, a_hcl=check("web"))
+    with pytest.raises(gossip.ConfigError) as refused:
+        read(tmp_path, b_hcl='service { name = "web" prot = 80 }')
+    assert "a.hcl" not in str(refused.value)
 
 
 def test_all_faults_are_told_at_once(tmp_path: Path) -> None:
@@ -155,19 +172,6 @@ def test_all_faults_are_told_at_once(tmp_path: Path) -> None:
         assert place in told
 
 
-def test_what_has_a_fault_after_a_reload_stays_as_it_was(tmp_path: Path) -> None:
-    service, check = '{"service": {"name": "a", "port": %s}}', 'check { id = "c" %s }'
-    before = read(tmp_path, a_json=service % 1, b_hcl=check % 'ttl = "9s"')
-    after = read(tmp_path, a_json=service % '"x"', b_hcl=check % "")
-    assert (after.services, after.checks) == ({}, {})
-    assert after.with_fallback(before).services == before.services
-    assert after.with_fallback(before).checks == before.checks
-    assert (
-        read(tmp_path, a_json="{}", b_hcl="").with_fallback(after.with_fallback(before)).services
-        == {}
-    )
-
-
 def test_a_port_may_be_written_with_a_point(tmp_path: Path) -> None:
     texts = {
         "a_json": '{"service": {"name": "a", "port": 80.0}}',
@@ -181,9 +185,9 @@ def test_a_port_may_be_written_with_a_point(tmp_path: Path) -> None:
 def test_a_node_has_room_for_so_many(tmp_path: Path) -> None:
     names = [f"s{number}" for number in range(RECORDS_MAX // 2)]
     services = [{"name": name, "check": {"ttl": "10s"}} for name in names]
-    found = settings(tmp_path, a_json=json.dumps({"services": [*services, {"name": "db"}]}))
-    assert list(found.definitions.services) == names
-    assert f"db is ignored: a node has at most {RECORDS_MAX}" in found.skipped[0]
+    assert list(read(tmp_path, a_json=json.dumps({"services": services})).services) == names
+    with pytest.raises(gossip.ConfigError, match=f"db: a node has at most {RECORDS_MAX}"):
+        read(tmp_path, b_hcl='service { name = "db" }')
 
 
 @pytest.mark.slow
@@ -192,9 +196,9 @@ def test_a_node_has_room_for_so_many_bytes(tmp_path: Path) -> None:
         services = [{"name": f"{name}{at}", "tags": ["x" * 200] * 20} for at in range(220)]
         return json.dumps({"services": services})
 
-    found = settings(tmp_path, **{f"{name}_json": file(name) for name in "abcde"})
-    assert 1000 < len(found.definitions.services) <= 1024
-    assert "have at most 4194304 bytes together" in found.skipped[0]
+    assert len(read(tmp_path, **{f"{name}_json": file(name) for name in "abcd"}).services) == 880
+    with pytest.raises(gossip.ConfigError, match="have at most 4194304 bytes together"):
+        read(tmp_path, e_json=file("e"))
 
 
 @pytest.mark.slow
@@ -221,7 +225,7 @@ def test_files_can_be_checked_without_an_agent(tmp_path: Path) -> None:
     assert "ui does nothing here" in output
     (tmp_path / "b.json").write_text('{"service":\n{}}')
     code, output = validate()
-    assert (code, "b.json, line 1: service is ignored: " in output) == (2, True)
+    assert (code, "b.json, line 1: service: " in output) == (2, True)
     (tmp_path / "c.json").write_text("{")
     code, output = validate()
     assert (code, "b.json, line 1" in output, "c.json, line 1" in output) == (2, True, True)

@@ -129,9 +129,7 @@ class Files:
 @asynccontextmanager
 async def started(files, **flags):
     def read():
-        settings = load_settings(FLAGS | flags, [str(files.folder / "agent.json")], environment={})
-        assert not settings.skipped
-        return settings
+        return load_settings(FLAGS | flags, [str(files.folder / "agent.json")], environment={})
 
     agent, lines = lifecycle.Agent(read, reloads=True), []
     task = asyncio.create_task(agent.run(lambda line, _: lines.append(line)))

@@ -239,7 +239,9 @@ def test_a_refused_protection_names_what_replaces_it(tmp_path, given, advice) ->
 
 def test_consul_s_watches_point_to_the_command_that_replaces_them(tmp_path) -> None:
     watches = '{"watches": [{"type": "key", "key": "app/color", "args": ["true"]}]}'
-    assert "run `gossip watch`" in " ".join(read(saved(tmp_path, watches, "consul.json")).warnings)
+    with pytest.raises(gossip.ConfigError, match=r"never run here.*run `gossip watch`"):
+        read(saved(tmp_path, watches, "consul.json"))
+    read(saved(tmp_path, '{"watches": []}', "consul.json"))
 
 
 def test_consul_s_protocol_is_not_serf_s(tmp_path: Path) -> None:
@@ -265,7 +267,15 @@ def test_seeds_that_a_cloud_would_name_are_left_out(tmp_path: Path) -> None:
     seeds = ["provider=aws tag_key=a", "10.0.0.5"]
     settings = read(saved(tmp_path, json.dumps({"retry_join": seeds}), "c.json"))
     assert settings.values["seeds"] == ["10.0.0.5"]
-    assert "provider=aws" in settings.skipped[0]
+    assert "provider=aws" in settings.warnings[0]
+
+
+def test_an_agent_whose_only_seed_is_a_cloud_is_refused(tmp_path: Path) -> None:
+    file = saved(tmp_path, '{"retry_join": ["provider=aws tag_key=a"]}', "c.json")
+    with pytest.raises(gossip.ConfigError, match=r"retry_join: .*provider=aws"):
+        read(file)
+    load_settings({"seeds": ["127.0.0.2"]}, [str(file)], environment={})
+    load_settings({}, [str(file)], environment={"GOSSIP_SEEDS": "127.0.0.2"})
 
 
 def test_a_file_is_read_by_what_it_holds(tmp_path: Path) -> None:

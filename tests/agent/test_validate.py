@@ -81,7 +81,7 @@ def test_null_in_meta_is_an_empty_string(tmp_path) -> None:
         ("a.hcl", 'Kind = "service-defaults"\nName = "db"', "is a config entry"),
         ("a.hcl", f'advertise_addr = "{"{{" * 1000}"', "at most 1024 characters"),
         ("a.json", {"retry_join": ["{{ GetPrivateIP }}"] * 100}, "more than 64 templates"),
-        ("a.json", {"services": [{}] * 9000}, "over 8192 faults"),
+        ("a.json", {"services": [{}] * 9000}, "a service needs a name"),
         ("a.toml", "'x' . " * 1000 + "x = 1", "nested too deeply"),
         ("a.hcl", "check " + "x " * 1000 + "{}", "nested too deeply"),
         ("a.json", '{"protocol": ' + "1" * 5000 + "}", "number that is too long"),

@@ -106,7 +106,7 @@ def test_all_faults_are_told_with_their_paths():
         (Severity.MISTAKE, "service.checks[0].intervall"),
         (Severity.WARNING, "service.checks[1].ttl"),
         (Severity.MISTAKE, "service.weights.pasing"),
-        (Severity.MISTAKE, "service"),
+        (Severity.WARNING, "service"),
         (Severity.MISTAKE, "service"),
     ]
 

@@ -166,7 +166,6 @@ async def test_a_file_defines_a_sidecar(tmp_path):
     file = tmp_path / "db.hcl"
     file.write_text(f'service {{ name = "db" connect {{ sidecar_service {{ {proxy} }} }} }}')
     settings = load_settings({"serve": "off"}, [str(file)], environment={})
-    assert not settings.skipped
     async with node("a") as member:
         context = Context(member, settings.agent, settings.definitions)
         async with running(build(INNER_COMPONENTS, context)):

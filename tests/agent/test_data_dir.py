@@ -1,0 +1,63 @@
+"""Beyond loopback, an agent stores nothing unless it has `data_dir`, or was told to do without."""
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+import gossip
+from gossip.agent.config.merge_sources import load_settings
+from gossip.cli.main import main
+
+SERVER = {"bind": "0.0.0.0", "plaintext": True}
+ASKING = [
+    {"http": "127.0.0.1:8500"},
+    {"dns": "127.0.0.1:8600"},
+    {"raft": "raft"},
+    {"wan": "127.0.0.1:8302"},
+    {"kubernetes_cluster": "east"},
+    {"state": True},
+    {"state_path": "shared.db"},
+    {"http_token_file": "token"},
+    {"identity": ["none"]},
+    {"service": {"name": "web"}},
+]
+
+
+@pytest.fixture
+def load(tmp_path):
+    def load(given, **environment):
+        (tmp_path / "a.json").write_text(json.dumps(given))
+        return load_settings({}, folders=[str(tmp_path)], environment=environment)
+
+    return load
+
+
+@pytest.mark.parametrize("asking", ASKING, ids=lambda each: next(iter(each)))
+def test_an_agent_that_is_asked_for_state_needs_it(load, asking):
+    with pytest.raises(gossip.ConfigError, match="--data-dir FOLDER, or --data-dir off"):
+        load(SERVER | asking)
+    for choice in {"data_dir": "data"}, {"data_dir": "off"}, {"bind": "127.0.0.1"}:
+        assert not load(SERVER | asking | choice).lacks_data_dir
+
+
+def test_off_names_no_folder(load):
+    settings = load(SERVER | ASKING[0], GOSSIP_DATA_DIR="off")
+    assert (settings.agent.data_dir, settings.node_config().state_path) == (None, None)
+
+
+def test_an_address_in_a_variable_counts(load):
+    with pytest.raises(gossip.ConfigError, match="--data-dir"):
+        load({"plaintext": True, **ASKING[0]}, GOSSIP_BIND="0.0.0.0")
+
+
+def test_a_file_of_serf_needs_none(load):
+    serf = {"bind": "0.0.0.0", "encrypt_key": "AAECAwQFBgcICQoLDA0ODw==", "snapshot_path": "s"}
+    assert load(serf | {"event_handlers": ["a.sh"], "rpc_auth": "secret"}).lacks_data_dir
+
+
+def test_validate_takes_the_option(tmp_path):
+    (tmp_path / "a.json").write_text(json.dumps(SERVER | ASKING[-1]))
+    for options, code in ([], 2), (["--data-dir", str(tmp_path / "data")], 0):
+        assert CliRunner().invoke(main, ["validate", *options, str(tmp_path)]).exit_code == code
+    assert not (tmp_path / "data").exists()

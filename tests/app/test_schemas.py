@@ -8,6 +8,7 @@ import pytest
 
 import gossip
 import gossip.sim
+from gossip._app.entries.schemas import Schemas
 from gossip._store.location import full_space
 from gossip._store.model import model_at
 from tests.app.counters import URL
@@ -143,6 +144,112 @@ async def test_additions_removals_renamed_classes_and_withdrawn_canaries_need_no
     assert not await deploys.check()
 
 
+@with_and_without_store
+@once
+async def test_after_a_withdrawn_canary_the_version_that_runs_counts(world, store):
+    deploys = await after(world, store, POINTS)
+    await deploys.stop(await deploys.start(shop()))
+    assert await refusal_of(deploys, BALANCE) == "removed=['points']"
+    canary = await deploys.start(having("points: int = 0; note: str = ''"))
+    await deploys.fill()
+    await deploys.stop(canary)
+    await deploys.roll(having("points: int = 0; tag: str = ''"))
+    assert not await deploys.check()
+
+
+@once
+async def test_what_a_withdrawn_canary_has_written_keeps_its_meaning(world):
+    deploys = await after(world, URL, roles("GUEST"))
+    await deploys.stop(await deploys.start(roles("GUEST USER")))
+    assert await refusal_of(deploys, roles("GUEST ADMIN")) == "removed=['Role.USER=2']"
+
+
+@once
+async def test_a_field_may_be_renamed_until_a_row_has_it(world):
+    deploys = await after(world, URL, shop())
+    for source in having("pionts: int = 0"), POINTS:
+        await stop_all(deploys)
+        await deploys.start(source)
+    assert await refusal_of(deploys, BALANCE)  # the running worker may write it at any moment
+    await deploys.fill()
+    await stop_all(deploys)
+    with pytest.raises(gossip.StateError, match="would drop points"):
+        await deploys.start(BALANCE)
+
+
+@once
+async def test_a_field_that_rows_have_only_under_its_alias_is_not_given_up(world):
+    steps = [aliased(name, "points", "balance") for name in ("points", "balance")]
+    deploys = await after(world, URL, POINTS, *steps)
+    await stop_all(deploys)
+    with pytest.raises(gossip.StateError, match="would drop balance"):
+        await deploys.start(having("total: int = 0"))
+
+
+@once
+async def test_an_empty_dict_is_not_taken_for_a_neighbor_that_was_removed(world):
+    wish = function("wish", "wishes")
+    deploys = await after(world, URL, shop(below=wish))
+    for _ in range(2):
+        await stop_all(deploys)
+        await deploys.start(shop().partition("@app.function")[0] + wish)
+
+
+@once
+async def test_a_rename_that_passed_without_rows_is_refused_once_the_old_name_has_some(world):
+    deploys = Deploys(world, URL)
+    for source in RENAMED, shop():
+        await stop_all(deploys)
+        await deploys.start(source)
+    await deploys.fill()
+    await stop_all(deploys)
+    with pytest.raises(gossip.StateError, match="would start without the entries of add"):
+        await deploys.start(RENAMED)
+
+
+async def start_while_the_store_fails(deploys, monkeypatch, source, fault="down"):
+    check = Schemas.check
+
+    async def check_too_late(self):
+        model_at(URL).fail(fault)
+        await check(self)
+
+    await stop_all(deploys)
+    with monkeypatch.context() as patch:
+        patch.setattr(Schemas, "check", check_too_late)
+        return await deploys.start(source)
+
+
+@pytest.mark.parametrize("wrong", [BALANCE, RENAMED], ids=["field", "function"])
+@once
+async def test_no_call_runs_before_a_comparison_that_the_store_delays(world, monkeypatch, wrong):
+    deploys, model = await after(world, URL, POINTS), model_at(URL)
+    worker = await start_while_the_store_fails(deploys, monkeypatch, wrong)
+    spaces = "schemas", "names/shop", "entries/shop/add", "entries/shop/put"
+    before = [*map(model.rows, spaces)]
+    model.heal()
+    for _ in range(2):
+        calls = (on(worker, worker.write(user, 0)) for user in USERS)
+        for error in await asyncio.gather(*calls, return_exceptions=True):
+            assert isinstance(error, gossip.UnavailableError)
+            assert "removed=" in str(error)
+        await asyncio.sleep(5)
+    assert [*map(model.rows, spaces)] == before
+
+
+@pytest.mark.parametrize("fault", ["down", "full"])
+@once
+async def test_a_right_version_serves_and_is_recorded_once_it_can(world, monkeypatch, fault):
+    deploys, model = await after(world, URL, shop()), model_at(URL)
+    await start_while_the_store_fails(deploys, monkeypatch, POINTS, fault)
+    if fault == "down":
+        model.heal()
+    assert not await deploys.check()
+    model.heal()
+    await asyncio.sleep(5)
+    assert b"points" in model.rows("schemas")[b"shop"].value
+
+
 @once
 async def test_a_restored_backup_has_the_record_of_its_rows(world):
     deploys, model = await after(world, URL, POINTS), model_at(URL)
@@ -186,8 +293,9 @@ async def test_two_kinds_of_workers_restart_in_any_order(world):
             await deploys.start(source)
 
 
+@pytest.mark.parametrize("wrong", [BALANCE, RENAMED], ids=["field", "function"])
 @once
-async def test_the_successor_of_stopping_workers_keeps_their_entries_unread(world):
+async def test_the_successor_of_stopping_workers_keeps_their_entries_unread(world, wrong):
     hold = function("hold", None, "await asyncio.sleep(5)")
     deploys = await after(world, "", having("points: int = 0", below=hold))
     for each in deploys.workers:  # so that they are still there when the successor starts
@@ -195,10 +303,10 @@ async def test_the_successor_of_stopping_workers_keeps_their_entries_unread(worl
     await asyncio.sleep(0.1)
     stopping = asyncio.create_task(stop_all(deploys))
     await world.until(lambda: not deploys.workers)
-    await deploys.start(BALANCE)
+    await deploys.start(wrong, 2)
     await stopping
-    await deploys.roll(BALANCE)
-    assert sum("would drop points" in each for each in await deploys.check()) == len(USERS)
+    await deploys.roll(wrong)
+    assert sum("removed=" in each for each in await deploys.check()) == len(USERS)
     deploys.faults.clear()
     await deploys.roll(POINTS)
     assert not await deploys.check()
@@ -214,6 +322,15 @@ async def test_in_a_reload_of_gunicorn_only_the_calls_are_refused(world, monkeyp
     assert sum("UnavailableError" in each for each in await deploys.check()) == len(USERS)
     deploys.faults.clear()
     await deploys.roll(having("points: int = 0", add="put", show="view", below=function("add")))
+    assert not await deploys.check()
+
+
+@once
+async def test_a_refused_worker_takes_no_keys_from_a_kind_of_worker_that_stays(world, monkeypatch):
+    deploys = await after(world, "", shop())
+    monkeypatch.setattr("gossip._host.gunicorn_master.has_replaced_workers", lambda: True)
+    await deploys.start(RENAMED)
+    deploys.workers.reverse()  # the last one gets the requests
     assert not await deploys.check()
 
 

@@ -135,7 +135,7 @@ def test_uvicorn_refuses_a_wrong_version_while_its_old_workers_serve(start, stor
 @pytest.mark.parametrize("stored", [True, False], ids=["store", "memory"])
 def test_gunicorn_refuses_only_the_calls_of_a_wrong_version_and_keeps_the_entries(start, stored):
     service = start(GUNICORN, FIRST, stored)
-    for advice, source in [*WRONG.items()][: None if stored else -1]:  # see docs/edge-cases.md
+    for advice, source in WRONG.items():
         service.deploy(source)
         assert advice in service.shop.http("/0/0", "POST")
     service.deploy(FIRST)

@@ -1,4 +1,4 @@
-"""Calls on non-blocking sockets that keep the GIL; see gossip/_io/gil_keeping.py."""
+"""Calls on sockets that never block, and keep the GIL; see gossip/_io/gil_keeping.py."""
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -7,6 +7,7 @@ from cpython.exc cimport PyErr_SetFromErrno
 from libc.errno cimport EINTR, errno
 from libc.stdlib cimport free, malloc
 
+from gossip._native.socket_owner cimport gossip_listener_owner, gossip_owner, gossip_peer_owner
 from gossip._native.system cimport MSG_DONTWAIT, MSG_NOSIGNAL, POLLIN, gossip_poll, pollfd
 
 cdef extern from "<sys/socket.h>" nogil:
@@ -17,6 +18,20 @@ cdef extern from "<sys/socket.h>" nogil:
 def is_readable(int fd):
     cdef pollfd one = pollfd(fd, POLLIN, 0)
     return gossip_poll(&one, 1, 0) != 0
+
+
+def peer_owner(int fd, bint is_dialed):
+    cdef gossip_owner owner = gossip_owner(0, 0)
+    cdef int error = gossip_peer_owner(fd, is_dialed, &owner)
+    return error, owner.user, owner.inode
+
+
+def listener_owner(bytes host not None, unsigned short port):
+    cdef gossip_owner owner = gossip_owner(0, 0)
+    if len(host) not in (4, 16):
+        raise ValueError("an IP address has 4 or 16 bytes")
+    cdef int error = gossip_listener_owner(host, len(host), port, &owner)
+    return error, owner.user, owner.inode
 
 
 @cython.binding(True)

@@ -43,10 +43,7 @@ class AllowedUsers:
         """Returns why the local peer of a connection is not allowed, or "" if it is."""
         if self._all:
             return ""
-        owner = None
-        with suppress(OSError):
-            owner = find_socket_owner(sock.getpeername(), sock.getsockname())
-        if owner is None:
+        if (owner := find_socket_owner(sock)) is None:
             return (
                 "its user is unknown, because it closed at once or is not on this machine, or this "
                 "system is not Linux; see --user '*'"

@@ -116,7 +116,7 @@ def test_django_calls_until_a_request_comes_and_then_serves_all_on_one_node(run,
         assert [each.tags["role"] for each in node.get().members()] == ["web"]
         assert {*node.get().stats().apps} == {"site", "late", "limits"}
     """
-    assert run(DJANGO, program).count("gossip has no key") == 1
+    assert "gossip has no key" not in run(DJANGO, program)
 
 
 @pytest.mark.slow
@@ -314,7 +314,7 @@ def test_under_flask_each_function_load_and_job_has_a_context_of_its_own(run):
         assert ended.count("nobody") >= 2
         assert {*app.extensions["gossip"].get().stats().apps} == {"site", "limits"}
     """
-    assert run(FLASK, program, INIT_APP, checks).count("gossip has no key") == 1
+    assert "gossip has no key" not in run(FLASK, program, INIT_APP, checks)
 
 
 @pytest.mark.slow

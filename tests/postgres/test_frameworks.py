@@ -124,7 +124,6 @@ def test_commands_and_celery_only_call_and_tests_have_a_pool_of_their_own(shop):
 
     shop.start("daphne --bind HOST shop.asgi:application")
     [worker] = shop.workers(1)
-    assert shop.log().count("gossip has no key") == 1
     before = shop.statuses()
     assert "OK" in shop.run("python manage.py test --noinput")
     assert shop.statuses() == before

@@ -86,10 +86,10 @@ def small_pool(monkeypatch):
     """A pool has room for 100,000 bytes, by the rule of the core."""
     room, write = SharedRecords.room.fget, Writable._write
 
-    def write_if_room(self, name, value):
+    def write_if_room(self, name, value, **options):
         if value is not None and SharedRecords(self._access).room < 0:
             raise gossip.NoRoomError("full")
-        return write(self, name, value)
+        return write(self, name, value, **options)
 
     less = (1 << 28) // 8 * 7 - 100_000
     monkeypatch.setattr(SharedRecords, "room", property(lambda self: room(self) - less))
@@ -147,10 +147,10 @@ async def test_a_restore_holds_few_values_in_memory_at_a_time():
 async def test_an_interrupted_restore_says_so_and_can_be_repeated(monkeypatch, caplog):
     new, write = snapshot(key("one"), key("two"), rule("web", "db", "deny")), Writable._write
 
-    def write_but_two(self, name, value):
+    def write_but_two(self, name, value, **options):
         if name == b"kv/two":
             raise gossip.NoRoomError("another member has filled the pool")
-        return write(self, name, value)
+        return write(self, name, value, **options)
 
     async with server("a") as a:
         await ask(a.address, "snapshot", snapshot(*OLD))
@@ -231,10 +231,10 @@ async def test_a_restore_is_marked_as_unfinished_before_it_deletes_keys_to_make_
 ):
     write = Writable._write
 
-    def delete_one(self, name, value):
+    def delete_one(self, name, value, **options):
         if name == b"kv/old-1":
             raise gossip.StateError("the node is closed")
-        return write(self, name, value)
+        return write(self, name, value, **options)
 
     async with server("a") as a:
         await ask(a.address, "snapshot", snapshot(key("old-0", bytes(60_000))))

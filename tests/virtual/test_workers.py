@@ -90,8 +90,8 @@ async def test_two_nodes_of_one_host_have_topics(world):
 # State.
 
 
-async def with_state(name, found, seeds=("web-0",)):
-    async with gossip.Node(name, seeds=seeds, state=True) as node:
+async def with_state(name, found, seeds=("web-0",), **settings):
+    async with gossip.Node(name, seeds=seeds, state=True, **settings) as node:
         found[name] = node.state.ready, len(node.state.shared)
         await asyncio.Future()
 
@@ -126,16 +126,31 @@ async def test_a_member_that_does_not_answer_does_not_keep_a_new_node_from_the_r
 
 
 @gossip.sim.test(seeds=1)
-async def test_a_start_does_not_wait_for_ever_for_records_and_says_so(world, caplog):
+async def test_a_start_waits_for_as_long_as_records_keep_coming(world, caplog):
     found = {}
-    await pool_with_records(world, 1, 1000)
-    world.network(delay=(0.4, 0.4))
-    new = await world.run(with_state, "new", found)
+    await pool_with_records(world, 1, 2000)
+    world.network(delay=(0.6, 0.6))
+    began = world.now
+    await world.run(with_state, "new", found)
+    assert found["new"] == (True, 2000)
+    assert world.now - began > 15
+    assert "no records" not in caplog.text
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_start_goes_on_when_records_stop_coming_and_says_so(world, caplog):
+    found = {}
+    (old,) = await pool_with_records(world, 1, 2000)
+    world.network(delay=(0.1, 0.1))
+    new = world.start(partial(with_state, seeds=["web-0"], suspicion_mult=30), "new", found)
+    await asyncio.sleep(1.5)
+    world.stall(old, 20)
+    await world.until(lambda: found, within=12)
     ready, count = found["new"]
-    assert (ready, 0 < count < 1000) == (False, True)
-    assert "new: not all records of the pool have arrived within 3 s" in caplog.text
+    assert (ready, 0 < count < 2000) == (False, True)
+    assert "new: no records of the pool have arrived for 10 s" in caplog.text
     await world.until(lambda: new.node.state.ready)
-    assert len(new.node.state.shared) == 1000
+    assert len(new.node.state.shared) == 2000
 
 
 @gossip.sim.test(seeds=1)
@@ -158,6 +173,55 @@ async def test_a_later_join_waits_for_the_records_too(world):
     async with gossip.Node("late", bind="127.0.0.1:0", state=True) as node:
         await node.join("web-0")
         assert (node.state.ready, len(node.state.shared)) == (True, 5)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_join_whose_timeout_ends_before_the_records_raises(world):
+    await pool_with_records(world, 1, 2000)
+    world.network(delay=(0.1, 0.1))
+    async with gossip.Node("late", bind="127.0.0.1:0", state=True) as node:
+        with pytest.raises(gossip.TimeoutExpired, match="has joined, but not all records"):
+            await node.join("web-0", timeout=1)
+        await world.until(lambda: node.state.ready)
+        assert len(node.state.shared) == 2000
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_silent_seed_leaves_a_join_time_for_the_records(world):
+    hosts = await pool_with_records(world, 2, 5)
+    world.network(delay=(0.01, 0.01))
+    world.stall(hosts[1], 20)
+    async with gossip.Node("late", bind="127.0.0.1:0", state=True) as node:
+        report = await node.join("web-0", "web-1", timeout=1)
+        assert report.failed
+        assert (node.state.ready, len(node.state.shared)) == (True, 5)
+
+
+@gossip.sim.test(seeds=2)
+async def test_a_default_of_two_new_machines_loses_against_the_value_of_the_pool(world):
+    seeds = ["web-0", "a", "b"]
+    old = await world.run(with_state, "web-0", {}, seeds)
+    old.node.state.shared["limit"] = b"500"
+    world.partition([], [old])  # new hosts join the first group
+    _, new = [await world.run(with_state, name, {}, seeds) for name in "ab"]
+    assert new.node.state.shared.setdefault("limit", b"10") == b"10"
+    world.heal()
+    await world.until(lambda: new.node.state.shared["limit"] == b"500", within=300)
+    assert old.node.state.shared["limit"] == b"500"
+
+
+@gossip.sim.test(seeds=2)
+async def test_a_write_of_an_equal_value_wins_as_the_later_one_and_wakes_no_watcher(world):
+    hosts = await pool_with_records(world, 2, 1)
+    first, second = (host.node.state.shared for host in hosts)
+    value, index = second["key/0"], second.index
+    world.partition(hosts[:1], hosts[1:])
+    first["key/0"] = b"earlier"
+    await asyncio.sleep(0.1)
+    second["key/0"] = value
+    world.heal()
+    await world.until(lambda: first["key/0"] == value)
+    assert second.index_of("key/") <= index
 
 
 # Ending.

@@ -37,7 +37,6 @@ def _check_variables(app: AppContext) -> None:
     but a node does not. Other variables may be meant for an agent or for the program."""
     config = app.node.config
     is_set = {
-        "drain_timeout": config.drain_timeout is not None,
         "cidrs_allowed": bool(config.cidrs_allowed),
         "keyring_file": bool(app.node.keyring.keys or config.plaintext),
     }

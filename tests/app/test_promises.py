@@ -12,10 +12,11 @@ import pytest
 
 import gossip
 from gossip._app.entries import handover, memory
-from gossip._app.functions import executor
+from gossip._app.functions import executor, keeper
 from gossip._app.functions import feature as calls
 from gossip._app.ownership import feature as ownership
 from gossip._app.ownership import members, view, waits
+from tests.app.bank import Bank
 from tests.app.pool import Pool, assert_caught, on, story_test
 
 KEYS = [f"room{number}" for number in range(8)]
@@ -178,6 +179,41 @@ async def faults(world):
     assert sorted(key for worker in workers for key in worker.rooms) == KEYS, "two owners"
 
 
+async def all_workers_stop(world):
+    """In any order, at once or apart, while calls and a job run, and a client goes on calling."""
+    bank = Bank(world)
+    pool = bank.pool
+    world.network(delay=(0.0005, 0.02))
+    workers = await pool.add(random.randint(1, 5))
+    [client] = await pool.add(serve=False)
+
+    async def keep_calling():
+        for account in itertools.count():
+            on(client, bank.try_transfer(client, account % 8, random.choice([0, 0.3, 1, 3])))
+            await asyncio.sleep(random.uniform(0, 0.6))
+
+    async def stop(worker, delay):
+        await asyncio.sleep(delay)
+        await pool.stop(worker)
+
+    calling = asyncio.create_task(keep_calling())
+    await asyncio.sleep(random.uniform(2, 3))
+    bank.is_payday = random.random() < 0.5
+    await asyncio.sleep(1)
+    began, spread = world.now, random.choice([0, 0.03, 1, 2])
+    await asyncio.gather(*(stop(each, random.uniform(0, spread)) for each in workers))
+    calling.cancel()
+    assert bank.begun
+    assert bank.ended == bank.begun, "work was cut"
+    assert world.now - began < 10, "the stop was slow"
+
+
+@pytest.mark.slow
+@story_test(3)
+async def test_when_all_workers_stop_each_call_and_job_that_has_begun_ends(world):
+    await all_workers_stop(world)
+
+
 @pytest.mark.slow
 @story_test()
 async def test_through_joins_and_leaves_a_key_has_one_owner_and_no_call_fails(world):
@@ -255,6 +291,18 @@ def stop_without_a_drain(patch):
     patch(ownership.Ownership, "drain", skip)
 
 
+def ask_for_no_promise(patch):
+    patch(keeper.Keeper, "keep_keys", skip)
+
+
+def break_each_promise(patch):
+    patch(keeper.Keeper, "_promised", property(lambda _: set(), lambda *_: None), raising=False)
+
+
+def refuse_no_client(patch):
+    patch(keeper.Keeper, "refuses", lambda *_: False)
+
+
 def forget_the_keys_of_callers(patch):
     patch(executor.Executor, "holder", lambda *_: None)
 
@@ -285,6 +333,9 @@ def one_owner_for_each_function(patch):
         (hold_no_key, deploys, "two owners"),
         (release_nothing, deploys, "an entry was lost"),
         (stop_without_a_drain, deploys, "an entry was lost|a call failed"),
+        (ask_for_no_promise, all_workers_stop, "work was cut"),
+        (break_each_promise, all_workers_stop, "work was cut"),
+        (refuse_no_client, all_workers_stop, "work was cut"),
         (forget_the_keys_of_callers, deploys, "a call failed"),
         (drop_a_member_with_its_connection, pauses_and_broken_connections, "two owners|was lost"),
         (one_owner_for_each_function, new_version, "two owners|an entry was lost"),

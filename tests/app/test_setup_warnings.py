@@ -11,7 +11,6 @@ from tests.app.pool import Pool, on
 
 LATER = 3 * setup_warnings.SIGTERM_CHECK_SECONDS
 VARIABLES = {
-    "GOSSIP_DRAIN_TIMEOUT": "60",
     "GOSSIP_CIDRS_ALLOWED": "10.0.0.0/8",
     "GOSSIP_KEYRING_FILE": "keyring.json",
 }
@@ -105,7 +104,7 @@ async def test_a_node_that_has_the_settings_is_quiet(world, logged, monkeypatch,
 
 @gossip.sim.test(seeds=1)
 async def test_an_empty_variable_is_not_reported(world, logged, monkeypatch):
-    monkeypatch.setenv("GOSSIP_DRAIN_TIMEOUT", " ")
+    monkeypatch.setenv("GOSSIP_CIDRS_ALLOWED", " ")
     await Pool(world, declaring()).add()
     assert not logged("GOSSIP_")
 
@@ -114,7 +113,7 @@ async def test_an_empty_variable_is_not_reported(world, logged, monkeypatch):
 async def test_simulated_workers_get_neither_warning(world, monkeypatch, caplog):
     monkeypatch.setattr(setup_warnings, "_logged", set())
     monkeypatch.setattr(setup_warnings, "may_be_killed_by_sigterm", lambda: True)
-    monkeypatch.setenv("GOSSIP_DRAIN_TIMEOUT", "60")
+    monkeypatch.setenv("GOSSIP_CIDRS_ALLOWED", "10.0.0.0/8")
     await Pool(world, declaring()).add(2)
     await asyncio.sleep(LATER)
     assert not caplog.messages

@@ -21,6 +21,7 @@ continues from the same object if the call waits or fails, so each rule exists o
     raises.py           exceptions that reach the caller as themselves
     executor.py         runs a call
     admission.py        decides when a call may begin, and reports an overload
+    keeper.py           keeps an owner for the calls of running work when all members stop
     call_queue.py       the order of waiting calls
     turns.py            one call at a time for each key, with `serial=True`
     nesting.py          what a call knows of its callers

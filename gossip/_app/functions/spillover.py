@@ -134,7 +134,7 @@ class Spillover:
                 return responses.full(queue.waiting)
         self._runs[run] = self._schedule_check(run) if may_wait and served is not None else None
         try:
-            return await self._executor.serve(run)
+            return await self._executor.serve_routed(run)
         except asyncio.CancelledError:
             if run in self._runs or self._app.closed:
                 raise

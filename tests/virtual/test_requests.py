@@ -167,16 +167,51 @@ async def test_through_restarts_and_loss_no_request_is_handled_twice(world, sett
     assert len(answered) > 100
 
 
-@pytest.mark.parametrize("why", ["no port", "limit"])
 @gossip.sim.test(seeds=1)
-async def test_without_a_connection_a_request_goes_in_a_packet(world, why, monkeypatch):
+async def test_a_member_at_its_limit_gets_a_request_on_a_stream(world, monkeypatch):
     monkeypatch.setattr(limits, "REQUEST_CONNECTIONS_MAX", 1)
-    called, first, second = await pool(world, 3, server, handled := Counter(), {})
+    _, first, second = await pool(world, 3, server, handled := Counter(), {})
     await first.node.request("web-0", b"first 0")
-    if why == "no port":
-        called.node._driver._virtual_endpoint.server.close()
     assert await second.node.request("web-0", b"second 0") == b"second"
     assert (sockets_of(second.node), handled[b"second"]) == (0, 1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_caller_at_its_limit_closes_a_further_connection_soon(world, monkeypatch):
+    monkeypatch.setattr(limits, "REQUEST_CONNECTIONS_MAX", 1)
+    *_, caller = await pool(world, 3, server, Counter(), {})
+    await caller.node.request("web-0", b"first 0")
+    second = asyncio.create_task(caller.node.request("web-1", b"second 1"))
+    await asyncio.sleep(0.5)
+    assert sockets_of(caller.node) == 2
+    assert await second == b"second"
+    await asyncio.sleep(0.5)
+    assert sockets_of(caller.node) == 1
+
+
+@pytest.mark.parametrize("pause", [0, 20], ids=["unnoticed", "failed"])
+@gossip.sim.test(seeds=1)
+async def test_the_next_process_at_an_address_gets_no_request_for_the_former(world, pause):
+    names, handled = iter(["former", "next"]), Counter()
+    node = (await world.run(server, "web-0", Counter(), {})).node
+
+    async def program(_):
+        name = next(names)
+        async with gossip.Node(name, seeds=["web-0"] if name == "former" else []) as own:
+            async for event in own.events(gossip.MessageReceived, snapshot=False):
+                handled[name] += 1
+                event.reply(name.encode())
+
+    machine = await world.run(program, "machine")
+    await node.wait_for(2)
+    assert await node.request("former") == b"former"
+    world.crash(machine)
+    await asyncio.sleep(pause)
+    await world.restart(machine)
+    for _ in range(3):
+        with pytest.raises((gossip.RequestError, gossip.UnknownMemberError)):
+            await node.request("former")
+    assert handled == {"former": 1}
 
 
 @gossip.sim.test(seeds=1)

@@ -162,4 +162,4 @@ async def test_a_row_that_is_no_record_is_kept_and_reported(world):
     a = await start(world, "a")
     await asyncio.sleep(2)
     assert (records(a), rows().keys()) == ({}, {b"k"})
-    assert a.node.problems()[0].text.endswith("gossip store delete records --hex 6b")
+    assert "keeps 1 row of records that cannot be read" in a.node.problems()[0].text

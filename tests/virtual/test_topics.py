@@ -1,6 +1,7 @@
 """Topics while members crash, freeze, restart and lose each other."""
 
 import asyncio
+import itertools
 import logging
 
 import pytest
@@ -195,13 +196,12 @@ async def test_beyond_the_limit_both_logs_name_it_once_and_listeners_are_told(
 
 
 @gossip.sim.test
-async def test_an_async_on_gap_runs_one_at_a_time_and_survives_its_errors(world, caplog):
+async def test_an_async_on_gap_runs_one_at_a_time(world):
     calls = []
 
     async def reload():
         calls.append(world.now)
         await asyncio.sleep(10)
-        raise KeyError("no database")
 
     async with gossip.Node("a", topics=True) as node, node.topic("news", on_gap=reload) as news:
         for _ in range(20):
@@ -210,6 +210,35 @@ async def test_an_async_on_gap_runs_one_at_a_time_and_survives_its_errors(world,
         await asyncio.sleep(60)
     assert len(calls) == 2
     assert calls[1] - calls[0] == pytest.approx(10)
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_on_gap_that_raises_is_repeated_with_a_backoff_and_logged_once(
+    world, caplog, monkeypatch
+):
+    monkeypatch.setattr(limits, "READER_BYTES", 0)
+    calls, works_at = [], world.now + 200
+
+    def reload():
+        calls.append(world.now)
+        if world.now < works_at:
+            raise KeyError("no database")
+
+    async with gossip.Node("a", topics=True) as node, node.topic("news", on_gap=reload) as news:
+        news.publish(b"old")
+        news.publish(b"new")
+        await asyncio.sleep(400)
+        pauses = [later - earlier for earlier, later in itertools.pairwise(calls)]
+        assert 0.5 <= pauses[0] <= 1
+        assert all(15 <= pause <= 30 for pause in pauses[5:])
+        assert calls[-2] < works_at <= calls[-1]
+        assert caplog.text.count("KeyError: 'no database'") == 1
+        works_at = world.now + 200
+        news.publish(b"newer")
+        await asyncio.sleep(3)
+    count = len(calls)
+    await asyncio.sleep(60)
+    assert len(calls) == count
     assert caplog.text.count("KeyError: 'no database'") == 2
 
 

@@ -310,9 +310,9 @@ async def test_a_reset_that_collides_with_another_member_raises(world, beside_ca
     world.partition([], [other.host])
     await world.until(lambda: len(owner.node.alive()) == len(other.node.alive()) == 1, within=200)
     await asyncio.sleep(10)
-    assert await on(other, other.say.at_owner("r7")) == 2
-    await asyncio.sleep(10)
     calls = [on(owner, owner.say.at_owner("r8", 0.2))] if beside_calls else []
-    results = await on(owner, owner.reset.at_all())
-    assert "another member has changed" in str(results[owner.name])
+    reset = on(owner, owner.reset.at_all())
+    await asyncio.sleep(0.1)
+    assert await on(other, other.say.at_owner("r7")) == 2
+    assert "another member has changed" in str((await reset)[owner.name])
     await asyncio.gather(*calls)

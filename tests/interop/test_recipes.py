@@ -118,7 +118,10 @@ async def test_a_room_reaches_all_workers_and_keeps_its_history_while_each_is_re
     async def texts(socket, count):
         lines = {}
         while len(lines) < count:
-            lines |= {line["id"]: line["text"] for line in await socket.receive_json()}
+            if isinstance(received := await socket.receive_json(), list):
+                lines = {line["id"]: line["text"] for line in received}
+            else:
+                lines[received["id"]] = received["text"]
         return list(lines.values())
 
     async with client() as session, workers_of("rooms", source) as (root, _):

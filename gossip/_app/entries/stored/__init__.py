@@ -8,4 +8,6 @@ docs/internals/protocol/app.md specifies it, under "Entries in a store". Begin w
 * `scans.py` finds the keys of this member, and `scanner.py` scans the store for several members.
 * `rows.py` has the format of a row, `spaces.py` finds the rows, and `deletions.py` notices when a
   command has deleted some.
+* `writers.py` notices the writes of workers outside the pool, and `unsaved.py` tells the listeners
+  of topics about calls that were not saved.
 """

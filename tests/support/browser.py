@@ -204,7 +204,9 @@ def browser() -> Iterator[str]:
 async def firefox_tab(profile: Path) -> AsyncIterator[Tab]:
     """The only tab of a new Firefox, which resolves no name, and so calls nobody but the page."""
     assert FIREFOX is not None, "Firefox is not installed"
-    (profile / "user.js").write_text('user_pref("network.dns.disabled", true);\n')
+    settings = {"network.dns.disabled": "true", "network.proxy.type": "0"}
+    lines = (f'user_pref("{name}", {value});\n' for name, value in settings.items())
+    (profile / "user.js").write_text("".join(lines))
     options = "--headless", "--no-remote", "--profile", str(profile), "--remote-debugging-port=0"
     with _listening("env", f"HOME={profile}", FIREFOX, *options, "about:blank") as place:
         async with (

@@ -3,13 +3,18 @@
 import asyncio
 import os
 import threading
+from collections import Counter
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 
 import gossip
+from gossip._admin.workers import runs_app
+from gossip._runtime.diagnostics import remote_probe
 from tests.support.browser import CHROMIUM, new_tab
 from tests.support.catalog_nodes import node
+from tests.support.waiting import until
 
 REQUIRED = os.environ.get("GOSSIP_REQUIRE_BROWSER", "0") not in ("", "0")
 
@@ -60,3 +65,30 @@ async def blockable_worker(name, seed):
         loop.call_soon_threadsafe(is_over.set)
         await asyncio.to_thread(thread.join)
         loop.close()
+
+
+async def multiply(served, name, many, monkeypatch):
+    """The agent sees one worker under many names, and asks it for each. Returns how often."""
+    own, members, asked = served.services.node, gossip.Node.members, Counter()
+    await until(lambda: any(it.name == name and runs_app(it) for it in own.alive()))
+    [worker] = (each for each in own.alive() if each.name == name)
+    copies = [replace(worker, name=f"{name}-{number:03}") for number in range(1, many)]
+
+    def with_copies(self):
+        return [*members(self), *(copies if self is own else ())]
+
+    async def can_report(member, *_):
+        asked[member.name] += 1
+        return True
+
+    turn, report_at = asyncio.Lock(), remote_probe.report_at
+
+    async def in_turn(*arguments):
+        async with turn:  # one worker does not take the connections of so many
+            return await report_at(*arguments)
+
+    monkeypatch.setattr(remote_probe, "report_at", in_turn)
+    monkeypatch.setattr(gossip.Node, "members", with_copies)
+    monkeypatch.setattr(remote_probe, "can_report", can_report)
+    served.page.feed.apply_event(gossip.MembersSnapshot((*own.members(),)), 0.0, 0.0)
+    return asked

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterable, Mapping
+from collections import Counter, deque
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
@@ -140,7 +140,7 @@ class UIFeed:
             row = None
             if (host := catalog.host(name)) is not None:
                 checks = catalog.checks_on(host)[len(host.own_checks) :]
-                problems = _problems(each for each in checks if not each.service_id)
+                problems = _problems([each for each in checks if not each.service_id])
                 external = None if host.port else host.address
                 if problems or external:
                     row = {
@@ -264,12 +264,14 @@ def _to_json(instance: Instance) -> Row:
     }
 
 
-def _problems(checks: Iterable[Check]) -> list[Row]:
-    """The checks that do not pass, the critical ones first."""
+def _problems(checks: Sequence[Check]) -> list[Row]:
+    """The checks that do not pass, the critical ones first. By default, all checks of a service
+    have the same name, so their IDs tell them apart."""
+    names = Counter(each.name for each in checks)
     problems = [each for each in checks if each.status is not Health.PASSING]
     return [
         {
-            "name": each.name,
+            "name": each.name if names[each.name] == 1 else f"{each.name} ({each.id})",
             "type": each.type,
             "status": str(each.status),
             "output": each.output,

@@ -30,10 +30,13 @@ const expanded = new Set()
 function remember({ at, apps }) {
   for (const { name, workers, functions } of apps) {
     const samples = (histories.get(name) ?? []).filter(each => each.at > at - HISTORY)
+    // A worker that sends no report keeps its entries until it has failed.
+    const held = ({ name, status, entries }) =>
+      entries ?? (status === "failed" ? 0 : (samples.at(-1)?.entries.get(name) ?? 0))
     if (samples.at(-1)?.at !== at) {
       samples.push({
         at,
-        entries: new Map(workers.map(each => [each.name, each.entries ?? 0])),
+        entries: new Map(workers.map(each => [each.name, held(each)])),
         functions: new Map(functions.map(each => [each.name, each.recent])),
       })
     }
@@ -212,14 +215,15 @@ function workers(one, rows, samples, cut) {
     Entries: "entries",
   }
   const title = `Share of the entries over the last ${span(covered(samples))}`
+  const hasEntries = shares.some(each => each.of(samples.at(-1)))
   const isGrouped = shares.length < colors.size
   const key = isGrouped && shares.map(each => make("li", {}, bar(1, each.color), each.name))
   const chart = make(
     "figure",
-    { hidden: !total },
+    { hidden: !hasEntries },
     stack(samples, shares, title),
     make("ul", { class: "key" }, key),
   )
-  const remark = total ? title.toLowerCase() : ""
+  const remark = hasEntries ? title.toLowerCase() : ""
   return rows.length > 0 && card("Workers", remark, chart, table(columns, shown), more)
 }

@@ -1,5 +1,5 @@
 // The map: a member's distance from the center is its round-trip time, on a logarithmic scale.
-// Members without a measurement are at the edge. Members of one zone share a sector.
+// Members without a measurement are hollow, at the edge. A zone is a sector.
 
 import { $, make, write } from "./dom.js"
 import { groups } from "./groups.js"
@@ -66,7 +66,10 @@ export function drawMap() {
   const rings = times.length ? [far, far / 2.5, far / 7].map(round) : []
   pen.strokeStyle = colour("--line")
   for (const ms of rings) circle(x, y, radius(ms), "stroke")
-  drawAlive()
+  const unmeasured = spots.filter(each => each.ms === undefined)
+  drawAlive(spots.filter(each => each.ms !== undefined), "fill")
+  drawAlive(unmeasured, "stroke")
+  $("#unmeasured").hidden = !unmeasured.some(each => each.status === "alive")
   for (const ms of rings) {
     const away = radius(ms)
     label(`${+ms.toPrecision(1)} ms`, x + away * 0.79, y + away * 0.61, "--soft", 400)
@@ -108,18 +111,19 @@ function label(text, x, y, ink, weight = 600) {
   pen.fillText(short, at, y)
 }
 
-/** Draws all in one batch, which is faster. */
-function drawAlive() {
+/** Draws them in one batch, which is faster. how: `fill`, or `stroke` for hollow spots. */
+function drawAlive(some, how) {
   const many = spots.length > 200
-  pen.fillStyle = colour("--ok")
+  const size = many ? 2.3 : 4
+  pen.fillStyle = pen.strokeStyle = colour("--ok")
   pen.globalAlpha = many ? 0.55 : 0.85
   pen.beginPath()
-  for (const spot of spots) {
+  for (const spot of some) {
     if (spot.status !== "alive") continue
-    pen.moveTo(spot.x, spot.y)
-    pen.arc(spot.x, spot.y, many ? 2.3 : 4, 0, 7)
+    pen.moveTo(spot.x + size, spot.y)
+    pen.arc(spot.x, spot.y, size, 0, 7)
   }
-  pen.fill()
+  pen[how]()
   pen.globalAlpha = 1
 }
 

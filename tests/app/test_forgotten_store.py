@@ -2,9 +2,13 @@
 
 import asyncio
 
+import pytest
+
 import gossip
 import gossip.sim
 from tests.app.counters import URL
+from tests.app.pool import on
+from tests.app.versions import USERS, Deploys, function, shop
 
 
 async def start(world, name, store, *, has_dict=True, serve=True):
@@ -47,3 +51,29 @@ async def test_a_worker_without_the_setting_is_refused_unless_it_takes_no_entrie
 async def test_an_old_worker_restarts_during_the_deploy_that_adds_the_store(world):
     for name, store in ("old", None), ("new", URL), ("restarted", None):
         assert await start(world, name, store) == "runs"
+
+
+@pytest.mark.parametrize("old_ones", ["stop", "stay"])
+@gossip.sim.test(seeds=2)
+async def test_a_reload_without_the_setting_confirms_no_change(world, monkeypatch, old_ones):
+    deploys = Deploys(world, URL)
+    await deploys.start(shop(below=function("hold", None, "await asyncio.sleep(5)")), 2)
+    await deploys.fill()
+    old = [*deploys.workers]
+    if old_ones == "stop":
+        for each in old:  # so that they are still there when the successors start
+            on(each, each.hold.at(each.node.name, 0))
+        await asyncio.sleep(0.1)
+        stopping = asyncio.gather(*map(deploys.stop, old))
+        await asyncio.sleep(0.1)
+    else:
+        monkeypatch.setattr("gossip._host.gunicorn_master.has_replaced_workers", lambda: True)
+    deploys.store = None
+    await asyncio.gather(deploys.start(shop()), deploys.start(shop()))
+    await (stopping if old_ones == "stop" else asyncio.gather(*map(deploys.stop, old)))
+    await deploys.roll(shop())  # these have never met a worker with a store
+    assert sum("GOSSIP_STORE=off" in each for each in await deploys.check()) == len(USERS)
+    deploys.faults.clear()
+    deploys.store = URL
+    await deploys.roll(shop())
+    assert not await deploys.check()

@@ -85,7 +85,7 @@ class Deploys:
     """
 
     def __init__(self, world, store):
-        self.world, self._store = world, store
+        self.world, self.store = world, store
         self.workers, self.faults, self.events, self._past_problems = [], [], [], []
         self._numbers = itertools.count(1)
         self._sent, self._acknowledged = defaultdict(set), defaultdict(set)
@@ -94,7 +94,7 @@ class Deploys:
         with pytest.MonkeyPatch.context() as patch:
             patch.setitem(sys.modules, name, worker)
             exec(source, vars(worker))
-        node = worker.node = gossip.Node(name, store=self._store, label=worker.label)
+        node = worker.node = gossip.Node(name, store=self.store, label=worker.label)
         try:
             async with node, worker.app.run(node):
                 self.workers.append(worker)

@@ -41,6 +41,12 @@ def test_a_service_is_registered_and_found_without_asyncio() -> None:
         assert list(ours.watch("web", timeout=0.01)) == [[]]
 
 
+def test_services_can_be_closed_after_their_node() -> None:
+    with blocking_node("a", state=True) as node, blocking.Services(node) as ours:
+        ours.register("web", port=80, check=TTL(3600))
+        node.close()
+
+
 def test_a_watch_ends_with_its_node() -> None:
     own = blocking_node("a", state=True).start()
     watch = blocking.Services(own).watch("web")

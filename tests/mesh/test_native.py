@@ -459,6 +459,15 @@ def test_programs_without_asyncio_call_and_are_called() -> None:
         assert isinstance(web.client_context("db"), ssl.SSLContext)
 
 
+def test_a_blocking_mesh_can_be_closed_after_its_node() -> None:
+    with (
+        blocking_node("a", state=True, key=KEY) as node,
+        catalogue.Services(node) as found,
+        blocking.Mesh(found, "web"),
+    ):
+        node.close()
+
+
 def test_the_twin_takes_the_same_arguments() -> None:
     for name in ("__init__", *(each for each in vars(Mesh) if not each.startswith("_"))):
         twins = [getattr(each, name) for each in (Mesh, blocking.Mesh)]

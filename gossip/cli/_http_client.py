@@ -57,11 +57,19 @@ def http(command: Callable[..., Any]) -> Callable[..., Any]:
         names = HTTP.parameter, "token_file", "ca_file"
         url, token_file, ca_file = (_context_of(name).params[name] for name in names)
         token = os.environ.get("GOSSIP_HTTP_TOKEN", "")
+        if "://" not in url and (ca_file or _has_consul_ssl(url)):
+            url = f"https://{url}"  # or the token would be sent unencrypted
         agent = _Client(url, token_file, ca_file, token=token)
         agent.expected = expected_agent(HTTP, _context_of(HTTP.parameter))
         return command(agent=agent, **{name: given[name] for name in given.keys() - names})
 
     return options(called)
+
+
+def _has_consul_ssl(address: str) -> bool:
+    """Whether Consul's variables name this address, and say that it serves HTTPS."""
+    is_on = os.environ.get("CONSUL_HTTP_SSL", "").lower() in ("1", "t", "true")  # as in Go
+    return is_on and address == os.environ.get("CONSUL_HTTP_ADDR")
 
 
 def _context_of(option: str) -> click.Context:

@@ -6,10 +6,11 @@ from contextlib import asynccontextmanager
 
 import click
 import pytest
+from click.testing import CliRunner
 
 import gossip
 from gossip.catalog import Services
-from gossip.cli import connect, watch
+from gossip.cli import _http_client, connect, watch
 from gossip.cli._agent_address import HTTP, RPC, ExpectedAgent
 from gossip.cli.main import main
 from gossip.mesh.agent_client import AgentClient
@@ -242,3 +243,27 @@ async def test_an_option_before_the_subcommand_of_snapshot_counts_too(tmp_path, 
         for variable in (*RPC.variables, *HTTP.variables):
             assert (await command(*words, env={variable: nobody})).exit_code == 0
         assert (await command(*words, "--http", nobody)).exit_code == 3
+
+
+@pytest.mark.parametrize(
+    ("options", "ssl", "url"),
+    [
+        ([], "", "http://127.0.0.1:1"),
+        ([], "true", "https://127.0.0.1:1"),
+        (["--http", "127.0.0.1:2"], "true", "http://127.0.0.1:2"),
+        (["--ca-file", "ca.pem"], "", "https://127.0.0.1:1"),
+        (["--ca-file", "ca.pem", "--http", "http://127.0.0.1:2"], "", "http://127.0.0.1:2"),
+    ],
+)
+def test_an_agent_that_is_said_to_serve_https_gets_no_token_in_the_clear(
+    monkeypatch, options, ssl, url
+):
+    monkeypatch.setattr("gossip.mesh.agent_client.client_context", lambda _: None)
+    show = click.command()(_http_client.http(lambda agent: click.echo(agent.url)))
+    variables = {"CONSUL_HTTP_ADDR": "127.0.0.1:1", "CONSUL_HTTP_SSL": ssl}
+    assert CliRunner().invoke(show, options, env=variables).output == f"{url}\n"
+
+
+def test_an_address_with_a_query_is_refused():
+    with pytest.raises(gossip.ConfigError, match="dc=west"):
+        AgentClient("127.0.0.1:1?dc=west")

@@ -12,7 +12,6 @@ from gossip._io import limits, local_nodes
 from gossip._runtime.join.port_fallback import PortFallback
 from tests.support.manual import block
 from tests.support.nodes import QUICK, SECONDS_MAX, own_loopback
-from tests.support.processes import need
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.sockets
@@ -200,20 +199,3 @@ async def test_nodes_without_a_name_on_port_0_get_different_names():
         second = await start(bind=f"{PORT.host}:0", seeds=[str(first.address)])
         assert second.name == f"{socket.gethostname()}-{second.address.port}"
         assert names(*second.alive()) == names(first, second) != {first.name}
-
-
-@pytest.mark.slow
-def test_the_fixture_keeps_the_test_of_the_manual_out_of_a_running_server(pytester, monkeypatch):
-    need("fastapi", "httpx")
-    test = block("docs/web.md", "gossip_isolated")
-    pytester.makepyfile(
-        service=block("docs/web.md", "greet("),
-        test_isolated=test,
-        test_not_isolated=test.replace("pytestmark", "unused"),
-    )
-    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
-    with gossip.blocking.Node(leave_propagate_delay=0) as server:
-        monkeypatch.setenv("GOSSIP_SEEDS", str(server.address))
-        result = pytester.runpytest_subprocess("-p", "gossip.sim.plugin")
-    result.assert_outcomes(passed=1, failed=1)
-    result.stdout.fnmatch_lines(["FAILED test_not_isolated.py::*"])

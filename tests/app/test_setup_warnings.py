@@ -10,10 +10,6 @@ from gossip._app import setup_warnings
 from tests.app.pool import Pool, on
 
 LATER = 3 * setup_warnings.SIGTERM_CHECK_SECONDS
-VARIABLES = {
-    "GOSSIP_CIDRS_ALLOWED": "10.0.0.0/8",
-    "GOSSIP_KEYRING_FILE": "keyring.json",
-}
 
 
 @pytest.fixture
@@ -78,28 +74,6 @@ async def test_a_worker_that_stops_may_have_removed_its_handler(world, logged):
     await pool.stop(old)
     await call
     assert not logged("w0: app test would lose")
-
-
-@pytest.mark.parametrize("variable", VARIABLES)
-@gossip.sim.test(seeds=1)
-async def test_an_ignored_variable_is_reported_once(world, logged, monkeypatch, variable):
-    monkeypatch.setenv(variable, VARIABLES[variable])
-    pool = Pool(world, declaring())
-    await pool.add(serve=False)
-    assert not logged("GOSSIP_")
-    await pool.add(2)
-    [warning] = logged("GOSSIP_")
-    assert f"{variable}: pass {variable.removeprefix('GOSSIP_').lower()} to its node" in warning
-
-
-@pytest.mark.parametrize("keys", [{"key": gossip.generate_key()}, {"plaintext": True}])
-@gossip.sim.test(seeds=1)
-async def test_a_node_that_has_the_settings_is_quiet(world, logged, monkeypatch, keys):
-    others = {"GOSSIP_PORT": "tcp://10.96.0.7:7946", "GOSSIP_STATE_PATH": "/var/lib/gossip/state"}
-    for name, value in (VARIABLES | others).items():
-        monkeypatch.setenv(name, value)
-    await Pool(world, declaring(drain_timeout=60, cidrs_allowed=["0.0.0.0/0"], **keys)).add()
-    assert not logged("GOSSIP_")
 
 
 @gossip.sim.test(seeds=1)

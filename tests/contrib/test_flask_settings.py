@@ -1,6 +1,7 @@
 """Several Flask applications in one process, whose node has the settings of the last one."""
 
 import os
+import re
 import subprocess
 import sys
 
@@ -20,18 +21,19 @@ for settings in {!r}:
 SHOP = {"GOSSIP_LABEL": "shop", "GOSSIP_RETRY_JOIN": 0, "GOSSIP_SEEDS": ""}
 
 
-def log_of(*applications, **variables):
+def run(*applications, **variables):
     need("flask")
     environment = {name: value for name, value in os.environ.items() if "PYTEST" not in name}
     command = sys.executable, "-c", PROGRAM.format(applications)
-    done = subprocess.run(command, env=environment | variables, capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    return done.stderr
+    return subprocess.run(command, env=environment | variables, capture_output=True, text=True)
 
 
-def test_a_second_application_names_the_settings_that_it_drops():
-    [line] = log_of(SHOP, {}).splitlines()
-    assert "drops GOSSIP_LABEL, GOSSIP_RETRY_JOIN of an earlier application" in line
+def test_a_second_application_that_would_drop_settings_is_refused():
+    done = run(SHOP, {})
+    assert done.returncode == 1
+    error = done.stderr.rpartition("ConfigError")[2]
+    assert re.findall(r"GOSSIP_\w+", error) == ["GOSSIP_LABEL", "GOSSIP_RETRY_JOIN"]
+    assert "an earlier application" in error
 
 
 @pytest.mark.slow
@@ -45,5 +47,6 @@ def test_a_second_application_names_the_settings_that_it_drops():
     ],
     ids=["same settings", "own settings", "environment", "test"],
 )
-def test_settings_that_are_repeated_or_replaced_get_no_warning(later, variables):
-    assert log_of(SHOP, later, **variables) == ""
+def test_settings_that_are_repeated_or_replaced_are_accepted(later, variables):
+    done = run(SHOP, later, **variables)
+    assert (done.returncode, done.stderr) == (0, "")

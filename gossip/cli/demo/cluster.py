@@ -96,6 +96,7 @@ class Cluster:
                     plaintext=True,
                     store="",
                     seed_wait=0,
+                    cidrs_allowed=(),
                 ),
                 on_event,
             )

@@ -1,4 +1,4 @@
-"""A worker of gunicorn warns if a reload loses the shared records, and only then."""
+"""A worker of gunicorn keeps the shared records through a reload, or warns that they are lost."""
 
 import fcntl
 import os
@@ -13,6 +13,7 @@ import pytest
 
 import gossip
 import gossip.blocking
+from gossip._io.limits import RELOAD_SECONDS
 from gossip._runtime.diagnostics.lost_records import warn_if_lost
 from gossip._serf.tags import STATE, encode_tags
 from gossip.catalog import external_nodes, intention_store, kv
@@ -118,14 +119,19 @@ class Server:
         lines = self.log().splitlines()
         return dict(line.split()[1:] for line in lines if line.startswith("serving "))
 
-    def reload(self):
-        """Holds the new workers until the old ones have ended. Returns whether the flag is kept."""
+    def reload(self, import_seconds=None):
+        """Holds the new workers for that time, or else until the old ones have ended. Returns
+        whether the flag is kept."""
         old = self.flags()
+
+        def have_ended():
+            return not any(Path("/proc", pid).exists() for pid in old)
+
         with (self.folder / "imports").open() as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             self.master.send_signal(signal.SIGHUP)
-            wait_until(lambda: not any(Path("/proc", pid).exists() for pid in old))
-        wait_until(lambda: len(self.flags()) == 2 * len(old))
+            stall(import_seconds) if import_seconds else wait_until(have_ended)
+        wait_until(lambda: len(self.flags()) == 2 * len(old) and have_ended())
         return {*self.flags().values()} == {*old.values()}
 
 
@@ -144,10 +150,28 @@ class TestUnderGunicorn:
     @pytest.mark.parametrize(
         ("options", "workers"), [(UVICORN, 1), (UVICORN, 3), ("", 2), ("-k gevent", 1)]
     )
-    def test_a_reload_that_loses_the_records_warns(self, server, options, workers):
-        server.start(options, workers)
+    def test_old_workers_stay_until_a_new_one_has_the_records(self, server, options, workers):
+        server.start(options, workers, bind=f"{server.settings['bind']} or free")
+        began = time.monotonic()
+        assert server.reload(import_seconds=3)
+        assert time.monotonic() - began < RELOAD_SECONDS
+        assert WARNING not in server.log()
+
+    def test_a_reload_that_takes_too_long_loses_the_records_and_warns(self, server):
+        shorter = "import gossip._io.limits\ngossip._io.limits.RELOAD_SECONDS = 2\n"
+        server.start(UVICORN, 2, shorter, bind=f"{server.settings['bind']} or free")
         assert not server.reload()
-        assert 1 <= server.log().count(WARNING) <= workers
+        assert 1 <= server.log().count(WARNING) <= 2
+
+    @pytest.mark.parametrize("needed", ["port", "name"])
+    def test_a_worker_leaves_at_once_if_the_new_one_needs_its(self, server, needed):
+        host = server.settings["bind"].partition(":")[0]
+        settings = {"port": {"bind": f"{host}:7946"}, "name": {"name": "web"}}[needed]
+        server.start(UVICORN, **{"bind": f"{host}:7946-7950"} | settings)
+        began = time.monotonic()
+        assert not server.reload()
+        assert time.monotonic() - began < RELOAD_SECONDS
+        assert WARNING in server.log()
 
     @pytest.mark.parametrize("setting", ["store", "state_path"])
     def test_saved_records_survive_a_reload_without_a_warning(self, server, setting):

@@ -158,6 +158,7 @@ import contextlib, os
 import fastapi, gossip, gossip.blocking, gossip._app.limits
 
 gossip._app.limits.SUCCESSOR_SECONDS = 3600  # so a wait ends with a warning
+os.environ["GOSSIP_SEEDS"] = "127.0.0.1"  # without seeds, such a server is refused
 
 if "KIND" == "sync":
     site = gossip.blocking.App("site")

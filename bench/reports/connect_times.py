@@ -151,6 +151,14 @@ def new_calls(pair: Pair) -> dict[str, float]:
     return {"new calls a second": NEW_CALLS / took, "processor time for one, ms": used * 1e3}
 
 
+def allow_all(agent: str) -> None:
+    """Waits for the agent, which may still be starting."""
+    create = *GOSSIP, "intention", "create", f"--http={agent}", "*", "*"
+    deadline = time.monotonic() + 60
+    while subprocess.run(create, capture_output=True, check=time.monotonic() > deadline).returncode:
+        time.sleep(0.1)
+
+
 @contextmanager
 def pairs(consul: Path | None) -> Iterator[list[Pair]]:
     """Ours, and Consul's if it is given."""
@@ -165,6 +173,7 @@ def pairs(consul: Path | None) -> Iterator[list[Pair]]:
         start(sys.executable, "-c", SERVER, server, MEGABYTES, HOST)
         options = f"--bind={HOST}:0", f"--key-file={key.name}", "--serve=off"
         start(*GOSSIP, "agent", f"--http={HOST}:{http}", *options)
+        allow_all(f"{HOST}:{http}")
         connect = *GOSSIP, "connect", f"--http={HOST}:{http}"
         db = start(*connect, "db", f"--local={HOST}:{server}")
         made = [Pair(ours, db, start(*connect, "web", f"--upstream=db:{HOST}:{ours}"))]

@@ -11,6 +11,9 @@ from typing import Protocol, TypeVar
 
 from gossip._tls.spiffe import ServiceName
 
+ALLOW_ALL = "gossip intention create '*' '*'"
+"""The command that allows all calls within a datacenter."""
+
 
 class IntentionLike(Protocol):
     """Allows or denies connections between two services; see `gossip.catalog.Intention`."""
@@ -46,3 +49,8 @@ def match_intention(
         return destinations.index(to), sources.index(of), rule.allowed
 
     return min(filter(fits, rules), key=rank, default=None)
+
+
+def no_rule_allows(source: str, destination: str) -> str:
+    """Why a call that matches no intention is refused, with the command that allows it."""
+    return f"no rule allows it; run `gossip intention create {source} {destination}`"

@@ -1,11 +1,11 @@
 """Decides whether a node has the data of its pool. There is no I/O here.
 
-| state      | the node                 | lookups             | call without a rule | as a gateway |
-|------------|--------------------------|---------------------|---------------------|--------------|
-| STARTING   | still waits for its pool | fail                | refused             | declines     |
-| NOT_SYNCED | never had the data       | HTTP fails if empty | refused             | declines     |
-| CUT_OFF    | reaches no other machine | use its last data   | the default         | declines     |
-| CURRENT    | is in its pool           | use its data        | the default         | answers      |
+| state      | the node                 | lookups             | as a gateway |
+|------------|--------------------------|---------------------|--------------|
+| STARTING   | still waits for its pool | fail                | declines     |
+| NOT_SYNCED | never had the data       | HTTP fails if empty | declines     |
+| CUT_OFF    | reaches no other machine | use its last data   | declines     |
+| CURRENT    | is in its pool           | use its data        | answers      |
 
 A node can be NOT_SYNCED only if all its seeds are certainly on other machines. Any other node may
 be the first of a new pool. DNS, `/ready` and `Services.ready` distinguish only STARTING.

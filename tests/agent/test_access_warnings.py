@@ -7,8 +7,7 @@ import os
 import pytest
 
 from gossip.agent.config.merge_sources import load_settings
-from tests.support.signing_agents import NEXT, POOL, SERVICE, agent, secret
-from tests.support.waiting import until
+from tests.support.signing_agents import NEXT, POOL, SERVICE, secret
 
 from .restartable_agent import RestartableAgent
 
@@ -127,24 +126,3 @@ def test_an_empty_keyring_option_drops_a_files_key_only_for_another(
     file = secret(tmp_path, "agent.toml", f'{in_file} = "of-file"')
     values = load_settings({"keyring_file": "", **flags}, [str(file)], (), environment).values
     assert {name: values[name] for name in ("key_file", "keyring_file") if values.get(name)} == kept
-
-
-@pytest.mark.parametrize(
-    ("settings", "warns"),
-    [
-        ({"kubernetes_node": "n1"}, True),
-        ({"kubernetes_node": "n1", "default_intention": "deny"}, False),
-        ({"kubernetes_node": "n1", "default_intention": "allow"}, False),
-        ({}, False),
-    ],
-)
-async def test_a_cluster_whose_default_differs_without_its_pool(tmp_path, caplog, settings, warns):
-    remedy = "set GOSSIP_DEFAULT_INTENTION=deny"
-    async with RestartableAgent(tmp_path, key_file=secret(tmp_path, "key", POOL), **settings) as a:
-        await a.ask("agent/self")
-        assert remedy not in caplog.text
-        async with agent("machine", default_intention="deny") as machine:
-            await machine.node.join(str(a.node.address))
-            await until(lambda: not a.context.calls.allows)
-            await a.ask("agent/self")
-            assert caplog.text.count(remedy) == warns

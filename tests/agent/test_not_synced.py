@@ -70,8 +70,8 @@ def refusal(endpoint, caller="web"):
 
 
 async def answers(at):
-    """The status of a missing key, and whether a call without a rule is allowed."""
-    return (await at.ask("kv/missing")).status, (await at.ask(CHECK)).json["Allowed"]
+    """The status of a missing key."""
+    return (await at.ask("kv/missing")).status
 
 
 async def test_nothing_is_reported_as_absent_before_a_sync_even_with_an_empty_pool(caplog):
@@ -91,8 +91,10 @@ async def test_nothing_is_reported_as_absent_before_a_sync_even_with_an_empty_po
         denied = await new.ask(CHECK)
         assert denied.json == {"Allowed": False}
         changed = asyncio.create_task(new.ask(f"{CHECK}&index={denied.index}"))
-        async with seed():
+        async with seed() as far:
+            Intentions(far).set("web", "db", allowed=True)
             assert (await changed).json == {"Allowed": True}
+            await until(lambda: not new.context.not_synced())
             assert {(await new.ask(path)).status for path in paths} == {200, 404}
             assert "not synced" not in (await new.ask("gossip/doctor")).text
 
@@ -111,11 +113,6 @@ async def test_what_the_agent_has_is_served_without_a_known_leader():
             assert (await new.ask("kv/list?raw")).headers["x-consul-knownleader"] == "true"
 
 
-async def test_an_explicit_default_of_allow_applies():
-    async with agent({"default_intention": "allow"}) as new:
-        assert await answers(new) == (500, True)
-
-
 @pytest.mark.parametrize(("leader", "status"), [("", 500), ("other", 404)])
 async def test_only_a_raft_group_with_a_leader_reports_a_missing_key(leader, status):
     async with agent() as new:
@@ -131,7 +128,7 @@ async def test_only_a_raft_group_with_a_leader_reports_a_missing_key(leader, sta
 )
 async def test_a_member_that_may_be_the_first_answers_as_a_pool(seeds):
     async with agent(seeds=seeds, bind=f"{HERE}:7946") as first:
-        assert await answers(first) == (404, True)
+        assert await answers(first) == 404
 
 
 async def test_a_name_counts_from_the_time_at_which_it_resolves(monkeypatch):
@@ -139,29 +136,29 @@ async def test_a_name_counts_from_the_time_at_which_it_resolves(monkeypatch):
     resolve.return_value = [gossip.Address.parse(SEED)]
     monkeypatch.setattr(readiness, "resolve", resolve)
     async with agent() as new:
-        assert await answers(new) == (404, True)
+        assert await answers(new) == 404
         resolve.side_effect = None
         await until(new.context.not_synced)
         resolve.side_effect, calls = SeedError("no name server"), resolve.call_count
         await until(lambda: resolve.call_count > calls)
-        assert await answers(new) == (500, False)
+        assert await answers(new) == 500
 
 
 async def test_a_seed_without_records_is_an_empty_pool():
     async with serf_node("seed", bind=SEED, key=KEY), agent() as new:
-        assert await answers(new) == (404, True)
+        assert await answers(new) == 404
 
 
 async def test_a_state_file_counts_only_after_a_sync(tmp_path):
     file = tmp_path / "shared.db"
     for _ in range(2):
         async with agent(state_path=file) as new:
-            assert await answers(new) == (500, False)
+            assert await answers(new) == 500
     async with seed(), agent(state_path=file) as new:
-        assert await answers(new) == (404, True)
+        assert await answers(new) == 404
     for _ in range(2):
         async with agent(state_path=file) as new:
-            assert await answers(new) == (404, True)
+            assert await answers(new) == 404
             assert new.context.catalog._parts.readiness.state() is PoolData.CUT_OFF
 
 
@@ -172,37 +169,40 @@ async def test_a_state_file_counts_if_an_older_release_made_it_or_wrote_last(tmp
     with closing(sqlite3.connect(tmp_path / "db")) as file, file:
         file.execute(change)
     async with agent(state_path=tmp_path / "db") as new:
-        assert await answers(new) == (404, True)
+        assert await answers(new) == 404
 
 
 async def test_new_workers_of_one_machine_refuse_until_they_have_the_rules():
     async with worker("one") as one, worker("two", one.services.node) as two:
         assert two.services.ready
-        assert SEED in refusal(two._endpoint)
+        assert refusal(two._endpoint)
 
-        def has_default():
+        def has_rules():
             two._local_credentials.refresh()
             assert refusal(two._endpoint, "evil")
             return not refusal(two._endpoint)
 
         async with node("far", bind=f"{own_loopback()}:0", key=KEY) as far:
             Intentions(far).set("evil", "db", allowed=False)
+            Intentions(far).set("*", "db", allowed=True)
             await asyncio.gather(
-                far.join(str(one.services.node.address)), until(has_default, every=0)
+                far.join(str(one.services.node.address)), until(has_rules, every=0)
             )
 
 
 async def test_the_owner_of_a_shared_port_does_not_count_as_a_seed():
     settings = NEW | {"bind": f"{HERE}:7946-7950"}
-    async with node("one", **settings), services("two", **settings) as two, Mesh(two, "db") as db:
+    async with node("one", **settings), services("two", **settings) as two, Mesh(two, "db"):
         assert two.node.address.port != 7946
-        assert f"its seeds ({SEED})" in refusal(db._endpoint)
+        assert two._parts.readiness.is_not_synced()
+        assert f"its seeds ({SEED})" in two._parts.readiness.explanation
 
 
 async def test_a_worker_takes_the_sync_of_its_predecessor_while_the_seed_is_away():
     async with AsyncExitStack() as stack:
         async with seed() as far:
             Intentions(far).set("evil", "db", allowed=False)
+            Intentions(far).set("*", "db", allowed=True)
             last = await stack.enter_async_context(node("old", **NEW))
         for name in "second", "third":
             new = await stack.enter_async_context(worker(name, last))
@@ -216,20 +216,21 @@ async def test_a_new_proxy_starts_and_allows_only_what_a_known_rule_allows():
     async with agent() as new, program() as local, proxy(new, "db", "cache", local=local) as db:
         await rule(new, "allow")
         await until(lambda: not refusal(db.endpoint))
-        assert SEED in refusal(db.endpoint, "other")
-        async with seed():
+        assert refusal(db.endpoint, "other")
+        async with seed() as far:
+            Intentions(far).set("other", "db", allowed=True)
             await until(lambda: not refusal(db.endpoint, "other"))
 
 
-async def test_a_running_proxy_keeps_its_rules_when_its_agent_loses_them():
+async def test_a_running_proxy_keeps_its_rules_when_its_agent_loses_them(caplog):
     http = {"http": f"{HERE}:8500"}
     async with AsyncExitStack() as stack, program() as local:
         async with seed(), agent(http) as first:
             await rule(first, "deny", "evil")
+            await rule(first, "allow", "*")
             db = await stack.enter_async_context(proxy(first, "db", local=local))
-        async with agent(http) as second:
-            await rule(second, "deny", "worse")
-            await until(lambda: "deny worse" in refusal(db.endpoint, "worse"))
+        async with agent(http):
+            await until(lambda: "rules are older" in caplog.text)
             assert refusal(db.endpoint, "evil")
             assert not refusal(db.endpoint)
 

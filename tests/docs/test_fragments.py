@@ -20,6 +20,7 @@ from gossip._topics import limits
 from gossip.catalog import Services
 from gossip.mesh import Mesh, caller
 from tests.support.manual import block
+from tests.support.mesh_pool import allow_all
 from tests.support.nodes import own_loopback, serf_node
 
 pytestmark = pytest.mark.sockets(runs=1)
@@ -111,7 +112,7 @@ async def test_aiohttp_serves_and_calls_with_the_contexts_of_a_mesh():
     await runner.setup()
     async with (
         gossip.Node("one", bind=f"{host}:0", key=gossip.generate_key(), state=True) as node,
-        Services(node) as services,
+        Services(allow_all(node)) as services,
         Mesh(services, "db") as db,
         Mesh(services, "web") as web,
         aiohttp.ClientSession() as session,

@@ -51,7 +51,7 @@ async def test_no_spelling_passes_a_rule_and_of_old_rules_deny_wins():
 
 
 async def test_a_caller_is_a_service_of_one_datacentre():
-    async with agent("a", default_intention="deny") as a:
+    async with agent("a") as a:
         await a.ask(rule("web"), ALLOW)
         await a.ask(rule("job.london"), ALLOW)
         assert [await authorized(a, name) for name in ("web", "job")] == [True, False]
@@ -61,21 +61,14 @@ async def test_a_caller_is_a_service_of_one_datacentre():
         for domain in ("66432d1f-bff6-6654-d909-47476a64a4a7.consul", "example.org"):
             assert await authorized(a, "web", domain=domain)  # of the server's own authority
         assert (await a.ask(rule("web.dc1").replace("exact", "check"))).json == {"Allowed": True}
-        assert Intentions(a.node, default=False).allows("job.london", "db")
+        assert Intentions(a.node).allows("job.london", "db")
 
 
-async def test_the_strictest_default_counts_and_wakes_those_who_wait():
-    async with agent("a") as a, node("old", a.node, key=POOL):
-        await a.ask(rule("web"), ALLOW)
-        assert (await a.ask(MATCH)).headers[DEFAULT] == "allow"
-        assert "add `deny * to db`" in str([*security_warnings(a.context.calls)])
-        waiting = asyncio.create_task(until(a, MATCH, lambda got: got.headers[DEFAULT] == "deny"))
-        async with agent("b", a, default_intention="deny", identity=["none"]):
-            await waiting
-            assert not await authorized(a, "job")
-            said = [*security_warnings(a.context.calls)]
-            assert "every user can be any service at agents without --identity: a" in said
-            assert "deny * to db" not in str(said)
+async def test_an_agent_tells_clients_and_members_that_a_call_needs_a_rule():
+    async with agent("a") as a:
+        assert (await a.ask(MATCH)).headers[DEFAULT] == "deny"
+        assert json.loads(a.node.state["calls-policy"])["allows"] is False
+        assert not await authorized(a, "job")
 
 
 async def test_an_agent_that_has_lost_the_rules_shows_it():
@@ -126,11 +119,13 @@ async def test_signed_rules_survive_a_restart_and_a_snapshot(tmp_path):
     keyed = {"service_key_file": secret(tmp_path, "key", SERVICE), "data_dir": tmp_path}
     async with agent("a", **keyed) as a:
         await a.ask(rule("evil"), DENY)
+        await a.ask(rule("web", "*"), ALLOW)
         saved, record = (await a.ask("snapshot")).body, a.node.state.shared[SIGNED]
-        while not (tmp_path / "intentions").exists():
+        file = tmp_path / "intentions"
+        while not (file.exists() and file.read_bytes() == record):
             await a.ask(MATCH)
     async with agent("a", **keyed) as a:
-        assert listed(await a.ask(MATCH)) == [("deny", "evil")]
+        assert listed(await a.ask(MATCH)) == [("deny", "evil"), ("allow", "web")]
     async with agent("a", service_key_file=secret(tmp_path, "key", NEXT)) as a:
         a.node.state.shared[SIGNED] = record
         assert not await authorized(a, "web")  # it cannot know what the rules say

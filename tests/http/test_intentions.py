@@ -8,6 +8,7 @@ from urllib.parse import quote
 import pytest
 
 import gossip
+from gossip.agent.config.merge_sources import load_settings
 from gossip.catalog import Intention, Intentions
 from gossip.servers.http import Server
 from tests.support.catalog_nodes import SECONDS_MAX, node, services
@@ -19,8 +20,8 @@ PATH = "connect/intentions/exact?source={}&destination={}"
 async def test_the_most_exact_intention_decides() -> None:
     async with node("a") as a:
         rules = Intentions(a)
-        assert rules.allows("web", "db")
-        assert not Intentions(a, default=False).allows("web", "db")
+        assert not rules.allows("web", "db")
+        assert Intentions(a, default=True).allows("web", "db")
         for source, destination, allowed in (
             ("*", "*", False),
             ("web", "*", True),
@@ -60,7 +61,7 @@ async def test_programs_of_consul_read_and_write_them() -> None:
         assert (await ask(b.address, f"{match}zz")).json == {"zz": None}
         check = PATH.replace("exact", "check")
         assert (await ask(b.address, check.format("web", "db"))).json == {"Allowed": False}
-        assert (await ask(b.address, check.format("db", "web"))).json == {"Allowed": True}
+        assert (await ask(b.address, check.format("db", "web"))).json == {"Allowed": False}
         client = {"ClientCertURI": "spiffe://x.consul/ns/default/dc/dc1/svc/web", "Target": "db"}
         for method in ("PUT", "POST"):
             told = await ask(b.address, "agent/connect/authorize", client, method=method)
@@ -69,10 +70,15 @@ async def test_programs_of_consul_read_and_write_them() -> None:
         assert (await ask(a.address, "connect/intentions")).json == []
 
 
-async def test_what_is_allowed_by_default_can_be_chosen() -> None:
+async def test_no_setting_allows_a_call_without_a_rule() -> None:
     async with services("a") as a, Server(a, "127.0.0.1:0", allow_calls=False) as served:
         path = PATH.replace("exact", "check").format("web", "db")
         assert (await ask(served.address, path)).json == {"Allowed": False}
+        with pytest.raises(gossip.ArgumentError, match=r"intention create '\*' '\*'"):
+            Server(a, "127.0.0.1:0", allow_calls=True)
+    with pytest.raises(gossip.ConfigError, match=r"intention create '\*' '\*'"):
+        load_settings({"default_intention": "allow"}, environment={})
+    assert load_settings({"default_intention": "deny"}, environment={})
 
 
 @pytest.mark.parametrize(
@@ -136,15 +142,14 @@ async def test_the_list_has_only_the_intentions_that_match_its_filter() -> None:
         assert (await ask(a.address, "connect/intentions?filter=Source==web")).status == 400
 
 
-@pytest.mark.parametrize("default", [False, True])
-async def test_an_intention_admits_no_caller_of_another_namespace(default) -> None:
-    async with services("a") as a, Server(a, "127.0.0.1:0", allow_calls=default) as served:
+async def test_an_intention_admits_no_caller_of_another_namespace() -> None:
+    async with services("a") as a, Server(a, "127.0.0.1:0") as served:
         await ask(served.address, PATH.format("web", "db"), {"Action": "allow"})
         await ask(served.address, PATH.format("job", "db"), {"Action": "deny"})
         for namespace, name, allowed in (
             ("default", "web", True),
             ("d%65fault", "web", True),
-            ("team", "web", default),
+            ("team", "web", False),
             ("team", "job", False),
         ):
             uri = f"spiffe://example.org/ns/{namespace}/dc/dc1/svc/{name}"

@@ -21,7 +21,7 @@ from tests.support.signing_agents import (
 @pytest.mark.parametrize("saved", [[], ["evil"], ["evil", "old"]], ids=len)
 async def test_a_restore_removes_and_reverts_later_intentions(tmp_path, signed, saved):
     keyed = {"service_key_file": secret(tmp_path, "key", SERVICE)} if signed else {}
-    async with agent("a", default_intention="deny", **keyed) as a:
+    async with agent("a", **keyed) as a:
         for source in saved:
             await a.ask(rule(source), DENY)
         snapshot = (await a.ask("snapshot")).body

@@ -60,6 +60,8 @@ class Datacenter:
             f"--wan-join {other.host.address} --failover"
         )
         until(lambda: self.request("/ready").status == 200)
+        rule = f"/v1/connect/intentions/exact?source=files.{other.name}&destination=files"
+        assert self.request(rule, '{"Action": "allow"}').status == 200
         self.start_module(f"http.server --bind 127.0.0.1 {LOCAL_PORT}")
         self.start_module(f"gossip connect --gateway --listen {ip}:8443 --wan {ip}:8444")
         upstream = f"files.{other.name}:{UPSTREAM_PORT}"

@@ -47,6 +47,7 @@ class Machines:
             options = f"--key-file={key}", f"--join={self.hosts[0]}", "--dns=off"
             self.agents.append(agent := self.kept(Agent(name, host, self.folder, *options)))
             await agent.start()
+        await output(*GOSSIP, "intention", "create", f"--http={self.agents[1].address}", "*", "*")
 
     def kept(self, process):
         self.processes.append(process)

@@ -122,7 +122,7 @@ async def test_one_pool(tmp_path):
         await run_api(green)
         await machine.type("gossip connect billing --upstream api:9000")
         await machine.until(CALL, "green")
-        await is_denied(blue.pods["web"], "the default is deny")
+        await is_denied(blue.pods["web"], "no rule allows it")
         await machine.run("gossip intention create web api")
         await blue.pods["web"].until(CALL, "green")
         await machine.run("gossip intention create --replace --deny web api")
@@ -135,15 +135,13 @@ async def test_one_pool(tmp_path):
         await resolves(machine, "web.service.consul", blue)
         await machine.until(f"curl {HTTP}/kv/color?raw", "red")
 
-        # Green keeps `deny`. Blue gets the other remedy: only machines as seeds.
+        # Green forms a pool of its own. Blue has only machines as seeds, and so waits for them.
         await blue.cut_off()
         await blue.kill_pods()
-        await blue.node.run(
-            "kubectl set env daemonset/gossip GOSSIP_SEEDS=10.0.0.5 GOSSIP_DEFAULT_INTENTION-"
-        )
+        await blue.node.run("kubectl set env daemonset/gossip GOSSIP_SEEDS=10.0.0.5")
         await each_of([blue, green], start_while_cut_off)
-        await is_denied(green.pods["web"], "the default is deny")
-        await is_denied(blue.pods["web"], "not synced yet")
+        await is_denied(green.pods["web"], "no rule allows it")
+        await is_denied(blue.pods["web"], "no rule allows it")
         await resolves(green.node, "web.service.consul", green)
 
 
@@ -178,7 +176,7 @@ async def test_a_datacenter_for_each_cluster(tmp_path):
         await green.pods[kubectl.split()[2].removesuffix("-0")].run(command)
         await blue.pods["web"].until(CALL, "green")  # by failover
         await machine.type("gossip connect billing --upstream api.green:9000")
-        await is_denied(machine, "the default is deny")
+        await is_denied(machine, "no rule allows it")
         await green.pods["gossip-wan"].run("gossip intention create billing.eu api")
         await machine.until(CALL, "green")
 
@@ -194,6 +192,6 @@ async def test_a_datacenter_for_each_cluster(tmp_path):
         await is_ready(green)
         await green.run_pods("web")
         await run_api(green)
-        await is_denied(green.pods["web"], "the default is deny")
+        await is_denied(green.pods["web"], "no rule allows it")
         await ask(green, "kv/own?raw", "kept")
         await ask(green, "connect/intentions/check?source=web.blue&destination=api", "true")

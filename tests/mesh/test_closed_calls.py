@@ -21,8 +21,8 @@ from gossip.mesh.outbound_calls import OutboundCalls
 from gossip.mesh.proxy import Proxy, ProxyConfig, Upstream
 from gossip.sim import World
 from tests.mesh.helpers import logged
-from tests.support.catalog_nodes import SECONDS_MAX, services
-from tests.support.mesh_pool import KEY, agent, program, proxy, url_of
+from tests.support.catalog_nodes import SECONDS_MAX
+from tests.support.mesh_pool import KEY, agent, allow_all, program, proxy, services, url_of
 from tests.support.nodes import blocking_node, own_loopback
 from tests.support.waiting import fault_lasts, until
 
@@ -47,7 +47,7 @@ def archive(monkeypatch):
 
     with (
         blocking_node("a", state=True, key=KEY) as node,
-        Services(node) as found.services,
+        Services(allow_all(node)) as found.services,
         blocking.Mesh(found.services, "archive") as mesh,
     ):
         mesh.serve(handle)

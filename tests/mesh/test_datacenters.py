@@ -10,7 +10,7 @@ import pytest
 from gossip import node_config
 from gossip.servers.http.wan import forwarder, roots
 from tests.support import wan_agents
-from tests.support.mesh_pool import gateway, program, proxy, rule, said
+from tests.support.mesh_pool import datacentres, gateway, program, proxy, rule, said
 from tests.support.nodes import QUICK
 from tests.support.waiting import SECONDS_MAX, until
 
@@ -27,7 +27,7 @@ def _own_keys(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_why_and_doctor_see_what_is_missing_in_the_other_datacenter(tmp_path) -> None:
     async with (
         AsyncExitStack() as stack,
-        wan_agents.datacentres(tmp_path) as (one, _, two),
+        datacentres(tmp_path) as (one, _, two),
         gateway(one),
         program() as local,
     ):
@@ -71,7 +71,7 @@ async def test_calls_resume_after_the_gateways_and_roots_were_forgotten(tmp_path
         monkeypatch.setitem(node_config.WAN, name, value)
     monkeypatch.setattr(roots, "POLL_INTERVAL", 0.1)
     async with (
-        wan_agents.datacentres(tmp_path) as (one, here, two),
+        datacentres(tmp_path) as (one, here, two),
         gateway(one),
         gateway(two),
         program() as local,

@@ -20,7 +20,16 @@ from gossip.servers.http.wan import failover, forwarder, nearest
 from gossip.servers.http.wan.gateway import GatewayServer
 from tests.support import wan_agents
 from tests.support.dns_queries import question
-from tests.support.mesh_pool import gateway, named, program, proxy, said, url_of
+from tests.support.mesh_pool import (
+    allow_all,
+    datacentres,
+    gateway,
+    named,
+    program,
+    proxy,
+    said,
+    url_of,
+)
 from tests.support.waiting import SECONDS_MAX, until
 
 LOOPS = ["uvloop"]
@@ -126,7 +135,7 @@ async def maintain(at, enable: bool) -> None:
 @pytest.mark.slow
 async def test_calls_and_lookups_move_to_the_other_datacenter_and_back(tmp_path) -> None:
     async with (
-        wan_agents.datacentres(tmp_path, failover=True) as (plain, here, there),
+        datacentres(tmp_path, failover=True) as (plain, here, there),
         gateway(plain),
         gateway(there),
         program(named(b"dc1")) as near,
@@ -172,7 +181,7 @@ async def test_calls_and_lookups_move_to_the_other_datacenter_and_back(tmp_path)
 
 @pytest.mark.slow
 async def test_only_clients_cause_requests_and_each_sees_remote_changes(tmp_path, monkeypatch):
-    async with wan_agents.datacentres(tmp_path, failover=True) as (_, here, there):
+    async with datacentres(tmp_path, failover=True) as (_, here, there):
         asked, get = [], here.context.forwarder.get
         monkeypatch.setattr(
             here.context.forwarder, "get", lambda *args: asked.append(args) or get(*args)
@@ -211,7 +220,7 @@ async def test_clients_that_wake_together_share_one_request(monkeypatch) -> None
 
 
 async def test_a_local_instance_that_the_filter_excludes_does_not_prevent_failover(tmp_path):
-    async with wan_agents.datacentres(tmp_path, failover=True) as (_, here, there):
+    async with datacentres(tmp_path, failover=True) as (_, here, there):
         await register(here, "127.0.1.1", 1)
         await register(there, "127.0.2.2", 2)
         for wanted, found in ("== 1", ["127.0.1.1"]), ("== 2", ["127.0.2.2"]), ("== 3", []):
@@ -221,7 +230,7 @@ async def test_a_local_instance_that_the_filter_excludes_does_not_prevent_failov
 
 async def test_only_the_named_services_fail_over(tmp_path):
     names = load_settings({"failover_services": "DB,cache"}, (), ()).agent.failover_services
-    async with wan_agents.datacentres(tmp_path, failover_services=names) as (_, here, there):
+    async with datacentres(tmp_path, failover_services=names) as (_, here, there):
         await register(there, "127.0.2.2", 1)
         await there.ask("agent/service/register", {"Name": "web", "Port": 1})
         assert (await addresses(here), await resolved(here)) == (["127.0.2.2"], "127.0.2.2")
@@ -233,7 +242,7 @@ async def test_only_the_named_services_fail_over(tmp_path):
 async def test_a_silent_gateway_gives_the_last_instances_or_an_error(
     tmp_path, monkeypatch, pauses, side
 ):
-    async with wan_agents.datacentres(tmp_path, failover=True) as (local, here, there):
+    async with datacentres(tmp_path, failover=True) as (local, here, there):
         await register(there, "127.0.2.2", 1)
         assert await addresses(here) == ["127.0.2.2"]
         monkeypatch.setattr(failover, "POLL_SECONDS", 0.0)
@@ -268,7 +277,7 @@ async def has_header(at, reason):
 
 @pytest.mark.parametrize("blocking", [False, True])
 async def test_a_local_instance_ends_the_wait_for_a_silent_gateway(tmp_path, pauses, blocking):
-    async with wan_agents.datacentres(tmp_path, failover=True) as (_, here, there):
+    async with datacentres(tmp_path, failover=True) as (_, here, there):
         index = (await here.ask("health/service/db")).headers["x-consul-index"]
         pauses.pause(there)
         waiting = asyncio.create_task(addresses(here, HEALTH + f"&index={index}" * blocking))
@@ -285,7 +294,7 @@ async def test_the_second_gateway_is_asked_before_the_first_has_timed_out(
     tmp_path, monkeypatch, pauses, side, look, found
 ):
     monkeypatch.setattr(forwarder, "HEDGE_SECONDS", 0.05)
-    async with wan_agents.datacentres(tmp_path, failover=True) as (local, here, there):
+    async with datacentres(tmp_path, failover=True) as (local, here, there):
         first = local if side == "dc1" else there
         await register(there, "127.0.2.2", 1)
         assert await resolved(here) == "127.0.2.2"  # so the first gateway is preferred
@@ -303,7 +312,7 @@ async def test_the_second_gateway_is_asked_before_the_first_has_timed_out(
 @pytest.mark.slow
 @pytest.mark.parametrize("end", ["close", "leave"])
 async def test_a_datacenter_without_gateways_is_an_error(tmp_path, monkeypatch, end):
-    async with wan_agents.datacentres(tmp_path, failover=True) as (local, here, there):
+    async with datacentres(tmp_path, failover=True) as (local, here, there):
         await getattr(there.context.forwarder.node, end)()
         await local.until(LIST, b'["dc1"]')
         assert (await here.ask(HEALTH)).text == f"{NO_PATH}\n"
@@ -325,7 +334,7 @@ async def test_a_datacenter_that_its_gateway_has_forgotten_is_an_error_for_a_whi
 
 
 async def test_a_gateway_that_is_starting_is_an_error(tmp_path):
-    async with wan_agents.datacentres(tmp_path, failover=True) as (local, here, there):
+    async with datacentres(tmp_path, failover=True) as (local, here, there):
         await there.context.forwarder.node.set_tags({})  # it has joined, but has no port yet
         await local.until(LIST, b'["dc1"]')
         assert (await addresses(here), await resolved(here)) == (500, Code.FAILED)
@@ -347,7 +356,7 @@ async def test_a_pool_has_no_other_datacenters_only_if_it_has_never_had_a_gatewa
     monkeypatch.setattr(nearest, "MISSING_SECONDS", 0.0)
     async with wan_agents.agent("alone", key=None, failover=True) as alone:
         assert (await addresses(alone), await resolved(alone)) == ([], Code.NO_SUCH_NAME)
-    async with wan_agents.datacentres(tmp_path, failover=True) as (local, here, _):
+    async with datacentres(tmp_path, failover=True) as (local, here, _):
         del local.node.state[GATEWAY]
         await until(lambda: not here.node.state.find(GATEWAY))
         assert (await addresses(here), await resolved(here)) == (500, Code.FAILED)
@@ -355,7 +364,7 @@ async def test_a_pool_has_no_other_datacenters_only_if_it_has_never_had_a_gatewa
 
 async def test_an_agent_remembers_a_gateway_that_it_has_never_used(tmp_path):
     async with (
-        wan_agents.datacentres(tmp_path) as (local, *_),
+        datacentres(tmp_path) as (local, *_),
         wan_agents.agent("new", local.node, key=wan_agents.KEYS[0], failover=True) as new,
     ):
         await until(lambda: new.context.forwarder._had_gateway and new.context.ready())
@@ -394,7 +403,7 @@ async def test_a_silent_datacenter_is_skipped_until_it_answers_a_probe(monkeypat
 
 @pytest.mark.slow
 async def test_equally_near_datacenters_keep_their_order(tmp_path, monkeypatch):
-    async with wan_agents.datacentres(tmp_path, failover=True) as (local, here, there):
+    async with datacentres(tmp_path, failover=True) as (local, here, there):
         wan, distances = local.context.forwarder, {"a.dc1": 0.0, "b.dc2": 0.030, "d.dc3": 0.031}
         monkeypatch.setattr(wan, "_distance", distances.get)
         settings = {"wan": wan_agents.LOOPBACK, "wan_key_file": tmp_path / "wan.key"}
@@ -423,7 +432,7 @@ async def test_dns_queries_beyond_the_limit_fail_instead_of_denying_the_name(mon
 @pytest.mark.slow
 async def test_a_mesh_fails_over_only_if_it_is_asked_to(tmp_path, monkeypatch):
     async with (
-        wan_agents.datacentres(tmp_path, failover=True) as (plain, here, there),
+        datacentres(tmp_path, failover=True) as (plain, here, there),
         gateway(plain),
         gateway(there),
         program(named(b"dc1")) as near,
@@ -448,7 +457,7 @@ async def test_a_mesh_fails_over_only_if_it_is_asked_to(tmp_path, monkeypatch):
 @pytest.mark.parametrize("caller", ["proxy", "mesh"])
 async def test_a_call_that_names_its_own_datacenter_stays_there(tmp_path, monkeypatch, caller):
     async with (
-        wan_agents.datacentres(tmp_path, failover=True) as (plain, here, there),
+        datacentres(tmp_path, failover=True) as (plain, here, there),
         gateway(plain),
         gateway(there),
         program(named(b"dc1")) as near,
@@ -496,11 +505,12 @@ async def fails_with(mesh, reason):
 @pytest.mark.slow
 async def test_a_proxy_starts_and_calls_locally_while_a_datacenter_is_down(tmp_path, monkeypatch):
     async with (
-        wan_agents.datacentres(tmp_path, failover=True) as (local, here, there),
+        datacentres(tmp_path, failover=True) as (local, here, there),
         program(named(b"dc1")) as near,
     ):
         await there.context.forwarder.node.close()
         await local.until(LIST, b'["dc1"]')
+        allow_all(here.node)
         async with proxy(here, "web", "db") as web:
             with monkeypatch.context() as impatient:
                 impatient.setattr(handshake, "RETRY_SECONDS", 0.0)

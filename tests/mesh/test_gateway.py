@@ -23,6 +23,7 @@ from tests.support.mesh_pool import (
     ANYWHERE,
     agent,
     call,
+    datacentres,
     exchanged,
     gateway,
     program,
@@ -50,7 +51,7 @@ async def answer_to(at: gossip.Address, data: bytes) -> bytes:
 async def test_a_call_crosses_datacentres_whose_rules_count(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr(wan_agents, "KEYS", [os.urandom(32) for _ in range(3)])
     async with (
-        wan_agents.datacentres(tmp_path) as (one, beside, two),
+        datacentres(tmp_path) as (one, beside, two),
         gateway(one) as near,
         gateway(two) as far,
         program() as local,
@@ -76,6 +77,7 @@ async def test_a_datacentre_is_found_however_its_name_is_spelt(tmp_path: Path) -
     async with agent("l", datacenter="London", **wan) as london:
         wan["wan_join"] = [str(london.context.forwarder.node.address)]
         async with agent("b", datacenter="Beijing", **wan) as beijing:
+            await rule(london, "allow", "web.beijing")
             await beijing.until("catalog/datacenters", b'["Beijing","London"]')
             await london.until("catalog/datacenters", b'["London","Beijing"]')
             async with (

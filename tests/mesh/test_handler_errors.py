@@ -13,8 +13,8 @@ import pytest
 from gossip.catalog.blocking import Services
 from gossip.mesh import Mesh, blocking
 from tests.mesh.helpers import logged
-from tests.support.catalog_nodes import SECONDS_MAX, services
-from tests.support.mesh_pool import KEY, said
+from tests.support.catalog_nodes import SECONDS_MAX
+from tests.support.mesh_pool import KEY, allow_all, said, services
 from tests.support.nodes import blocking_node
 
 FAILED = "db: a call has failed"
@@ -101,7 +101,7 @@ def test_a_blocking_handler_logs_a_connection_error_of_another_socket(cause, cap
 
     with (
         blocking_node("a", state=True, key=KEY) as node,
-        Services(node) as found,
+        Services(allow_all(node)) as found,
         blocking.Mesh(found, "db") as db,
     ):
         db.serve(handle)

@@ -22,14 +22,14 @@ from gossip._tls import ca_rotation
 from gossip._tls.spiffe import ServiceName
 from gossip.catalog import Intentions, Services
 from gossip.catalog import blocking as catalogue
-from gossip.catalog.mesh_policy import policies
 from gossip.mesh import Mesh, RefusedError, UnreachableError, blocking, caller
 from gossip.mesh.endpoints import Route
 from tests.mesh.helpers import DB
-from tests.support.catalog_nodes import SECONDS_MAX, services
+from tests.support.catalog_nodes import SECONDS_MAX
 from tests.support.mesh_pool import (
     KEY,
     agent,
+    allow_all,
     call,
     echo,
     exchanged,
@@ -37,6 +37,7 @@ from tests.support.mesh_pool import (
     proxy,
     rule,
     said,
+    services,
     url_of,
 )
 from tests.support.nodes import blocking_node, own_loopback
@@ -222,21 +223,17 @@ async def test_both_sides_compare_the_datacentre() -> None:
         with pytest.raises(RefusedError, match=r"web\.london may not call db"):
             await answer(far[0], here)
         rules.set("web.london", "db", allowed=True)
-        await until(lambda: len(db._endpoint.authorizer.rules.intentions) == 3)
+        await until(lambda: len(db._endpoint.authorizer.rules.intentions) == 4)
         assert await answer(far[0], here) == b"web.london: "
 
 
-async def test_the_strictest_default_of_the_agents_counts() -> None:
+async def test_a_call_without_a_rule_is_refused_with_the_command_that_allows_it() -> None:
     async with meshes("web", "db") as (web, db):
         await db.serve(greet)
         assert await said(web.connect("db")) == b"web: hi"
-        async with agent(default_intention="deny") as a:
-            await a.node.join(str(db.services.node.address))
-            await until(lambda: refuses(db))
-        await until(lambda: not policies(db.services.node))
-        await denied(db, "other")  # so it has looked again
-        await until(lambda: db._endpoint.authorizer.rules.intentions)
-        with pytest.raises(RefusedError, match="the default is deny"):
+        Intentions(db.services.node).remove("*", "*")
+        await until(lambda: refuses(db))
+        with pytest.raises(RefusedError, match="run `gossip intention create web db`"):
             await web.connect("db")
 
 
@@ -442,7 +439,7 @@ def test_programs_without_asyncio_call_and_are_called() -> None:
     question = os.urandom(1 << 20)
     with (
         blocking_node("a", state=True, key=KEY) as node,
-        catalogue.Services(node) as found,
+        catalogue.Services(allow_all(node)) as found,
         blocking.Mesh(found, "db") as db,
         blocking.Mesh(found, "web") as web,
     ):

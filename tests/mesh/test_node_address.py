@@ -6,8 +6,7 @@ from contextlib import asynccontextmanager
 import gossip
 from gossip.catalog import TTL
 from gossip.mesh import Mesh
-from tests.support.catalog_nodes import services
-from tests.support.mesh_pool import KEY, said
+from tests.support.mesh_pool import KEY, said, services
 from tests.support.nodes import own_loopback
 from tests.support.waiting import until
 

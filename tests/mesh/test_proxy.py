@@ -169,15 +169,12 @@ async def test_deny_ends_open_calls_and_both_sides_log_the_rule_once(caplog, mon
         assert await said(web.upstreams["db"]) == b"hi"
 
 
-@pytest.mark.parametrize("default", ["allow", "deny"])
-async def test_the_proxy_says_when_every_service_may_call(default: str, caplog) -> None:
-    async with (
-        agent(default_intention=default) as a,
-        program() as local,
-        proxy(a, "db", local=local) as db,
-    ):
-        assert bool(refusal(db)) == (default == "deny")
-    assert logged(caplog, "every service may call db") == (default == "allow")
+async def test_a_proxy_needs_a_rule_for_each_caller() -> None:
+    async with agent(allows_all=False) as a, program() as local, proxy(a, "db", local=local) as db:
+        assert "run `gossip intention create web db`" in refusal(db)
+        await rule(a, "allow", "web")
+        await until(lambda: not refusal(db))
+        assert refusal(db, "other")
 
 
 @pytest.mark.slow
@@ -193,7 +190,7 @@ async def test_denials_and_calls_outlive_an_agent_that_has_lost_its_rules(caplog
             web = await stack.enter_async_context(proxy(a, "web", "db"))
             streams = await stack.enter_async_context(call(web.upstreams["db"]))
         assert await said(web.upstreams["db"]) == b"hi"
-        async with agent(http=http) as a:
+        async with agent(http=http, allows_all=False) as a:
             await until(lambda: logged(caplog, "rules are older than those of db"))
             assert "deny * to db" in refusal(db, "evil")
             assert await said(web.upstreams["db"]) == b"hi"

@@ -14,7 +14,7 @@ from .helpers import refusal
 
 
 @asynccontextmanager
-async def proxy_after_restart(**settings):
+async def proxy_after_restart():
     """Yields the proxy of `db`, which knows `deny evil`, and its agent, which has lost that."""
     async with AsyncExitStack() as stack:
         async with agent(http=f"{own_loopback()}:0") as first:
@@ -22,7 +22,7 @@ async def proxy_after_restart(**settings):
             local = await stack.enter_async_context(program())
             db = await stack.enter_async_context(proxy(first, "db", local=local))
             http = url_of(first).removeprefix("http://")
-        async with agent(http=http, **settings) as second:
+        async with agent(http=http, allows_all=False) as second:
             yield db, second
 
 
@@ -42,9 +42,3 @@ async def test_its_deny_rules_count_and_its_allow_rules_do_not():
         assert "deny web to db" in refusal(db, "web")
         assert "deny evil to db" in refusal(db, "evil")
         assert not refusal(db, "other")
-
-
-async def test_its_default_counts_if_that_is_deny():
-    async with proxy_after_restart(default_intention="deny") as (db, _):
-        await until(lambda: refusal(db, "web"))
-        assert "the default is deny" in refusal(db, "web")

@@ -7,14 +7,16 @@ import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from ipaddress import ip_network
+from pathlib import Path
 from typing import Any
 
 import gossip
+from gossip.catalog import Intentions, Services
 from gossip.mesh.agent_client import AgentClient as Client
 from gossip.mesh.gateway import Gateway
 from gossip.mesh.proxy import Proxy, ProxyConfig, Upstream
 from gossip.mesh.sockets import Listeners
-from tests.support import wan_agents
+from tests.support import catalog_nodes, wan_agents
 
 from .catalog_nodes import SECONDS_MAX
 from .wan_agents import Agent
@@ -23,8 +25,39 @@ KEY = os.urandom(32)
 ANYWHERE = gossip.Address("127.0.0.1", 0)
 
 
-def agent(name: str = "a", *seeds: Agent, key: bytes = KEY, **own: Any):
-    return wan_agents.agent(name, *(each.node for each in seeds), key=key, **own)
+@asynccontextmanager
+async def agent(
+    name: str = "a", *seeds: Agent, key: bytes = KEY, allows_all: bool = True, **own: Any
+) -> AsyncIterator[Agent]:
+    """allows_all: the first agent of a pool makes the rule from `*` to `*`."""
+    async with wan_agents.agent(name, *(each.node for each in seeds), key=key, **own) as made:
+        if allows_all and not seeds:
+            made.context.calls.intentions.set("*", "*", allowed=True)
+        yield made
+
+
+def allow_all(node: Any, source: str = "*") -> Any:
+    Intentions(node).set(source, "*", allowed=True)
+    return node
+
+
+@asynccontextmanager
+async def services(name: str, *seeds: gossip.Node, **fields: Any) -> AsyncIterator[Services]:
+    """A member without an agent. The first of a pool allows all calls."""
+    async with catalog_nodes.services(name, *seeds, **fields) as found:
+        if not seeds:
+            allow_all(found.node)
+        yield found
+
+
+@asynccontextmanager
+async def datacentres(folder: Path, **own: Any) -> AsyncIterator[tuple[Agent, Agent, Agent]]:
+    """Like `wan_agents.datacentres`. Both allow all calls, also from the other one."""
+    async with wan_agents.datacentres(folder, **own) as agents:
+        for each in agents:
+            for source in "*.dc1", "*.dc2":
+                allow_all(each.node, source)
+        yield agents
 
 
 def url_of(at: Agent) -> str:

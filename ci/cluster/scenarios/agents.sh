@@ -82,7 +82,6 @@ calls_from_pods() {
     start proxy-of-db exec_at machine gossip connect db --local 5432
     kubectl create secret generic gossip-tokens --from-file={http,web,read,api,gateway}.token
     rule allow
-    sed -i '/GOSSIP_DEFAULT_INTENTION/s/# - /- /' manifests/gossip.yml
     apply_with
     kubectl apply --filename "$examples/calls.yml"
     see "a pod calls the database by mutual TLS" call

@@ -59,10 +59,10 @@ class Host:
         own, other = SEEDS[self.datacenter], SEEDS[3 - self.datacenter]
         options = f"--name {self.name} --bind {self.address} --join {own[0]} --join {own[1]}"
         options += " --key-file gossip.key --data-dir data --raft data/raft --raft-port 8300"
-        if not self.is_seed:  # it must be safe without --default-intention
+        if not self.is_seed:
             return f"gossip agent --datacenter dc{self.datacenter} {options}"
         options += f" --wan-join {other[1]} --wan-local-port 8304"
-        options += " --default-intention deny --config-file api.hcl"
+        options += " --config-file api.hcl"
         line = lines_of(block("docs/datacenters.md", "wan.key"))[self.datacenter]
         return line.replace(own[0], self.address).replace("...", options)
 

@@ -54,11 +54,10 @@ async def test_certificates_and_rules_for_users():
         assert "PRIVATE KEY" not in await here.run(f"{by('www-data')} {LEAF}/db")
 
         await here.type("gossip connect db --local 8500")
-        deny, allow = lines_of(block("docs/mesh-security.md", "intention create"))
+        allow = block("docs/mesh-security.md", "intention create")
         command, shown = (
             block("docs/mesh-security.md", "$ gossip why").removeprefix("$ ").split("\n", 1)
         )
-        await here.run(deny)
         await here.until(command, re.escape(shown), code=1)
         await here.run(allow)
         await here.until(command)
@@ -150,6 +149,7 @@ async def test_the_forms_of_connect_and_its_gateways():
             machine.write("index.html", f"the {name} one")
             await machine.start("python -m http.server 5432", "Serving")
             await machine.type(beside_db)
+            await machine.run("gossip intention create web.dc1 '*'")
         await here.type(gateway)
         await london.type("gossip connect --gateway --listen 10.2.0.7:8443 --wan 10.9.0.2:8443")
         await london.type("gossip connect cache --local 5432")

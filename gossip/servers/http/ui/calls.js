@@ -26,7 +26,6 @@ export function showCalls({ filter }) {
   if (!known) return
   warnings.show(known.warnings.map(text => [text, ["warning", text]]))
   $("#call-warnings").parentElement.hidden = !known.warnings.length
-  write($("#call-default"), `where none fits: ${known.default}`)
   const status = text => (text.startsWith("allow") ? "passing" : "critical")
   const found = known.rules.filter(text => filter(text))
   rules.show(found.map(text => [text, [status(text), bdi(text)]]))

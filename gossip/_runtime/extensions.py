@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import TypeVar, cast
 
 
@@ -12,10 +12,6 @@ class Extension:
     def service_counters(self) -> Mapping[str, dict[str, int]]:
         """Its part of `node.stats().services`. Any thread may call this."""
         return {}
-
-    def warnings(self) -> Iterable[str]:
-        """What `gossip doctor` shows for this node. Called on the node's loop."""
-        return ()
 
 
 E = TypeVar("E", bound=Extension)
@@ -34,6 +30,3 @@ class Extensions:
     def service_counters(self) -> dict[str, dict[str, int]]:
         parts = (each.service_counters() for each in self._by_class.copy().values())
         return {name: counters for part in parts for name, counters in part.items()}
-
-    def warnings(self) -> list[str]:
-        return [text for each in self._by_class.copy().values() for text in each.warnings()]

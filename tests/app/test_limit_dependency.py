@@ -144,8 +144,18 @@ async def test_the_addresses_of_an_ipv6_network_can_count_as_one_client(world):
 
 
 @gossip.sim.test(seeds=1)
-async def test_by_default_each_ipv6_address_is_a_client(world):
+async def test_by_default_a_public_ipv6_network_is_one_client_and_a_private_one_is_not(world):
     async with once_a_minute() as get:
+        assert [await get(f"2001:db8::{last}") for last in (1, 2)] == [200, 429]
+        for start in "2001:db8:0:1::", "2001:db8:0:2::":
+            assert await get(f"{start}1") == 200
+        for start in "fd00::", "fe80::", "::ffff:192.0.2.":
+            assert [await get(f"{start}{last}") for last in (1, 2, 1)] == [200, 200, 429]
+
+
+@gossip.sim.test(seeds=1)
+async def test_each_ipv6_address_can_count_as_a_client(world):
+    async with once_a_minute(ipv6_prefix=128) as get:
         assert [await get(f"2001:db8::{last}") for last in (1, 2, 1)] == [200, 200, 429]
 
 

@@ -253,3 +253,14 @@ async def test_the_callers_request_keeps_its_own_timeouts(world):
         async with httpx.AsyncClient(transport=AsyncTransport(site.services)) as client:
             await client.send(request)
         assert request.extensions == {"timeout": {"connect": 9}}
+
+
+@pytest.mark.parametrize("kind", ["httpx", "aiohttp"])
+@gossip.sim.test(seeds=1)
+async def test_a_post_returns_to_a_distant_instance_if_the_only_other_refuses_it(world, kind):
+    async with site_of(world, kind, instances=2) as site:
+        world.network(delay=(0.15, 0.15))
+        site.servers["web-1"].close()
+        outcomes = [await site.send("POST", "/sleep/0") for _ in range(20)]
+        assert {(each.result, each.runs) for each in outcomes} == {(200, 1)}
+        assert site.counters()["repeats"] > 20  # some needed a third attempt

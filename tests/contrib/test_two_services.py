@@ -1,66 +1,105 @@
-"""Services in one pool: the default names that they share, and the metrics of only one."""
+"""Services in one pool: the default names that they must not share, and the metrics of only one."""
 
 import asyncio
+from contextlib import asynccontextmanager
+from functools import partial
+from weakref import WeakKeyDictionary
 
 import pytest
 
 import gossip
 import gossip.sim
+from gossip.blocking.lazy_node import StartedNode
 from gossip.catalog import Services
+from gossip.contrib import _shared_defaults
+from gossip.contrib._worker_service import Setting, WorkerService
 from gossip.contrib.channels import GossipChannelLayer
 from gossip.contrib.fastapi import metrics, service_metrics
 from gossip.contrib.limits import AsyncGossipStorage
 from gossip.contrib.socketio import AsyncGossipManager
 
 
-async def rooms(node, *name):
-    await AsyncGossipManager(*name, node=node).start()
+@pytest.fixture(autouse=True)
+def new_process(monkeypatch):
+    monkeypatch.setattr(_shared_defaults, "_names", WeakKeyDictionary())
+    monkeypatch.setattr(_shared_defaults, "_service", None)
 
 
-async def groups(node, *name):
-    await GossipChannelLayer(1000, None, *name, node=node).new_channel()
+def rooms(node, *name):
+    return AsyncGossipManager(*name, node=node)
 
 
-async def limits(node, name=""):
-    await AsyncGossipStorage(f"async+gossip://{name}", node=node).get("key/1/1/second")
+def groups(node, *name):
+    return GossipChannelLayer(1000, None, *name, node=node)
 
 
-async def worker(name, use=None, *arguments):
-    async with gossip.Node(name, topics=True, state=True) as node, Services(node) as services:
+def limits(node, name=""):
+    return AsyncGossipStorage(f"async+gossip://{name}", node=node)
+
+
+REMEDIES = {rooms: 'channel="socketio"', groups: '"prefix": "asgi"', limits: "gossip://shop"}
+
+
+@asynccontextmanager
+async def shop(**settings):
+    """Yields the node of a web worker, and what its server calls once it listens."""
+    async with gossip.Node("shop-1", topics=True, state=True, **settings) as node:
+        service = WorkerService(Setting("shop", 80), StartedNode(node, lambda _: None))
+        yield node, partial(service.register, [gossip.Address("0.0.0.0", 80)])
+        await service.close()
+
+
+async def worker(name):
+    async with gossip.Node(name, state=True) as node, Services(node) as services:
         await services.register(name.partition("-")[0], port=80)
-        if use is not None:
-            await use(node, *arguments)
         await asyncio.Future()
 
 
-@pytest.mark.parametrize("use", [rooms, groups, limits])
+@pytest.mark.parametrize("use", REMEDIES)
 @gossip.sim.test(seeds=1)
-async def test_a_default_that_two_services_share_is_logged_once(world, use, caplog):
-    hosts = [await world.run(worker, name, use) for name in ("shop-1", "admin-1")]
-    await world.run(worker, "billing-1")
-    await asyncio.sleep(70)
-    assert caplog.text.count("admin-1: the services admin, shop share their") == 1
-    assert f"{use.__name__}: give each" in caplog.text
-    assert [host.node.problems() for host in hosts] == [(), ()]
+async def test_a_service_with_a_default_name_is_not_registered(world, use):
+    async with shop() as (node, register):
+        _adapter = use(node)
+        with pytest.raises(gossip.ConfigError, match=REMEDIES[use]):
+            await register()
+        assert not node.state
 
 
-@pytest.mark.parametrize(
-    ("use", "name"), [(rooms, "socketio"), (groups, "asgi"), (limits, "limits")]
-)
+@pytest.mark.parametrize("use", REMEDIES)
 @gossip.sim.test(seeds=1)
-async def test_an_explicit_name_silences_the_warning(world, use, name, caplog):
-    for each in "shop-1", "admin-1":
-        await world.run(worker, each, use, name)
-    await asyncio.sleep(15)
-    assert "share their" not in caplog.text
+async def test_a_registered_service_cannot_begin_to_use_a_default_name(world, use):
+    async with shop() as (node, register):
+        await register()
+        for _ in range(2):
+            with pytest.raises(gossip.ConfigError, match=REMEDIES[use]):
+                use(node)
 
 
 @gossip.sim.test(seeds=1)
-async def test_the_workers_of_one_service_do_not_warn(world, caplog):
-    for each in "shop-1", "shop-2":
-        await world.run(worker, each, rooms)
-    await asyncio.sleep(15)
-    assert "share their" not in caplog.text
+async def test_a_service_may_write_the_default_names(world):
+    async with shop() as (node, register):
+        _adapters = rooms(node, "socketio"), groups(node, "asgi"), limits(node, "limits")
+        await register()
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_topic_scope_suffices_for_rooms_and_groups_but_not_for_limits(world):
+    async with shop(topic_scope="shop") as (node, register):
+        _adapters = rooms(node), groups(node)
+        await register()
+        with pytest.raises(gossip.ConfigError, match="rate limits"):
+            limits(node)
+
+
+@gossip.sim.test(seeds=1)
+async def test_an_adapter_with_a_node_of_its_own_needs_a_scope_at_that_node(world, monkeypatch):
+    async with shop(topic_scope="shop") as (_, register):
+        await register()
+        with pytest.raises(gossip.ConfigError, match="rooms"):
+            AsyncGossipManager(label="rooms")
+        AsyncGossipManager(topic_scope="shop")
+        monkeypatch.setenv("GOSSIP_TOPIC_SCOPE", "shop")
+        AsyncGossipManager(label="rooms")
 
 
 @gossip.sim.test(seeds=1)

@@ -37,6 +37,7 @@ LISTED = {
     r"(running|closed) fork-hook (gossip|concurrent)\.": "hooks for [forks]",
     r"(running|closed) log-guard gossip\b": "loggers under `gossip` get a guard",
     r"(running|closed) sigaction SIG(INT|TERM)$": "`sigaction`",
+    r"running sigaction SIGHUP$": "handlers in C for SIGTERM and SIGHUP",
     r"(running|closed) thread (gossip \w+)": r"`\2`",
     r"gunicorn running signal SIGTERM$": "gunicorn's handler of SIGTERM",
     r"corn running callable (uvicorn|gunicorn|werkzeug)\..*\.(\w+\.\w+)$": r"`\2`",

@@ -80,11 +80,11 @@ groups:
           description: Look for a blocked worker or port with `gossip doctor`.
 
       - alert: GossipFunctionSick
-        expr: gossip_worker_problems{code=~"function-error|function-stuck"} > 0
+        expr: gossip_worker_problems{code=~"function-error|function-late|function-stuck"} > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: A function keeps raising or hangs at {{ $labels.worker }} ({{ $labels.code }}).
+          summary: A function fails, hangs or is late at {{ $labels.worker }} ({{ $labels.code }}).
           description: See which one with `gossip app`.
 
       - alert: GossipHandoverFailing

@@ -27,5 +27,7 @@ continues from the same object if the call waits or fails, so each rule exists o
     nesting.py          what a call knows of its callers
     lending_queue.py    lets a nested call borrow the place of a waiting one
     deadlines.py        cancels async functions at their timeout
+    due_calls.py        calls a function with `due`; `due_times.py` reads the times for it
+    key_heap.py         keys in the order of their times
     symptoms.py         finds functions that keep failing or hanging
 """

@@ -1,6 +1,7 @@
 """Workers of an app that declares one of each kind, all in this process."""
 
 import asyncio
+import time
 from contextlib import AsyncExitStack, asynccontextmanager
 from types import SimpleNamespace
 
@@ -33,6 +34,21 @@ def site():
 
     logins = app.limit("logins", 5, per=60)
     return SimpleNamespace(app=app, views=views, count=count, render=render, logins=logins)
+
+
+def seats():
+    """Its timer forgets to change the entry."""
+    app, holds = gossip.App("seats"), {}
+
+    @app.function(handover=holds, handover_type=dict[str, float])
+    async def hold(seat: str, seconds: float) -> None:
+        holds[seat] = time.time() + seconds
+
+    @app.function(handover=holds, due=float)
+    async def release(seat: str) -> None:
+        pass
+
+    return SimpleNamespace(app=app, hold=hold)
 
 
 @asynccontextmanager

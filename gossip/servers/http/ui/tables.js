@@ -2,7 +2,7 @@
 
 import { linkTo, make, mark } from "./dom.js"
 import { ago } from "./times.js"
-import { bdi, count, digits, list, percent } from "./words.js"
+import { bdi, count, digits, duration, list, percent } from "./words.js"
 
 /** columns: for each heading, the field of a number, or a function that returns the cell. */
 export function table(columns, rows) {
@@ -38,6 +38,15 @@ function result({ running_since: since, last_result: last }) {
 
 /** By the field of an app's summary: the title and the columns. */
 export const DECLARED = {
+  timers: [
+    "Timers",
+    {
+      Timer: named,
+      "Waiting entries": "due_entries",
+      "Failing entries": "due_failing",
+      "Late by": row => row.due_late_seconds > 0 && duration(row.due_late_seconds),
+    },
+  ],
   jobs: [
     "Jobs",
     {

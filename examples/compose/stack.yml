@@ -21,7 +21,7 @@ x-member: &member
         server.request("HEAD", "/")
         server.getresponse()
     interval: 5s
-    start_period: 60s
+    start_period: 90s           # the first task may wait for its seeds
   stop_grace_period: 35s        # 10 s for requests, 20 s for the handover
   deploy:
     replicas: 3

@@ -11,6 +11,7 @@ import yaml
 
 import gossip
 from gossip._io.env_defaults import apply_environment
+from gossip._io.limits import SEED_WAIT_SECONDS
 from gossip.agent.config.merge_sources import load_settings
 from tests.support.manual import ROOT
 from tests.support.processes import running
@@ -56,6 +57,12 @@ def test_the_controller_spreads_over_zones_and_still_over_hosts_that_have_no_zon
 def test_workers_wait_for_their_pool_longer_than_dns_keeps_an_address():
     config = apply_environment(gossip.NodeConfig(), variables("workers.yml", "Deployment"))
     assert config.seed_wait > 30
+
+
+def test_the_health_check_for_swarm_outlasts_the_wait_for_the_pool():
+    stack = yaml.safe_load((ROOT / "examples/compose/stack.yml").read_text())
+    seconds = int(stack["services"]["web"]["healthcheck"]["start_period"].removesuffix("s"))
+    assert seconds > SEED_WAIT_SECONDS + 2 * gossip.NodeConfig().tcp_timeout
 
 
 def test_the_patches_of_the_kustomization_work_together():

@@ -12,9 +12,10 @@ from tests.interop.lab.web_server import SECONDS_MAX
 from tests.support.processes import need
 from tests.support.waiting import fault_lasts, until
 
+DJANGO = "tests.interop.django_views"
 COMMANDS = {
     "uvicorn": SERVERS["uvicorn"],
-    "django": f"gunicorn tests.interop.django_views --workers {WORKERS} --bind unix:http",
+    "django": f"gunicorn {DJANGO}:application --workers {WORKERS} --bind unix:http",
 }
 CLIENTS = 4
 PAGES = 40

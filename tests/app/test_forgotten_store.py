@@ -6,6 +6,7 @@ import pytest
 
 import gossip
 import gossip.sim
+from gossip._app.peers.other_stores import OtherStores
 from tests.app.counters import URL
 from tests.app.pool import on
 from tests.app.versions import USERS, Deploys, function, shop
@@ -69,7 +70,11 @@ async def test_a_reload_without_the_setting_confirms_no_change(world, monkeypatc
     else:
         monkeypatch.setattr("gossip._host.gunicorn_master.has_replaced_workers", lambda: True)
     deploys.store = None
-    await asyncio.gather(deploys.start(shop()), deploys.start(shop()))
+    # The second has the first one's hello from before its check, and checks when that is active.
+    pauses = [0.5, 0.1]
+    with monkeypatch.context() as patch:
+        patch.setattr(OtherStores, "wait_for_checks", lambda _: asyncio.sleep(pauses.pop()))
+        await asyncio.gather(deploys.start(shop()), deploys.start(shop()))
     await (stopping if old_ones == "stop" else asyncio.gather(*map(deploys.stop, old)))
     await deploys.roll(shop())  # these have never met a worker with a store
     assert sum("GOSSIP_STORE=off" in each for each in await deploys.check()) == len(USERS)

@@ -291,6 +291,35 @@ async def test_two_kinds_of_workers_restart_in_any_order(world):
         await stop_all(deploys)
         for source in sources:
             await deploys.start(source)
+    await stop_all(deploys)  # the other kind has started last, and has left this kind's record
+    with pytest.raises(gossip.StateError, match="would drop items"):
+        await deploys.start(shop().replace("items", "lines"))
+
+
+@once
+async def test_a_second_kind_needs_the_option_on_one_side_and_only_for_the_same_type(world):
+    deploys = Deploys(world, "")
+    await deploys.start(shop(add="put", show="view", writes="carts, removed=['add()']"))
+    await deploys.start(shop())
+    await deploys.start(shop(add="tag", show="tags", key="str"))
+
+
+@once
+async def test_the_version_before_may_return_while_it_runs_or_the_option_is_there(world):
+    with_option = having("balance: int = 0", removed=["points"])
+    deploys = await after(world, URL, POINTS, with_option)
+    await deploys.fill()
+    await deploys.roll(POINTS)
+    for source in with_option, BALANCE, POINTS:
+        await deploys.start(source)
+
+
+@once
+async def test_a_worker_whose_master_has_just_forked_another_does_not_stay(world, monkeypatch):
+    deploys = await after(world, "", POINTS)
+    monkeypatch.setattr("gossip._host.siblings.Siblings.age_of_newest", lambda _: 0.0)
+    await deploys.roll(BALANCE)
+    assert sum("would drop points" in each for each in await deploys.check()) == len(USERS)
 
 
 @pytest.mark.parametrize("wrong", [BALANCE, RENAMED], ids=["field", "function"])

@@ -50,6 +50,7 @@ type link struct {
 	heldUntil time.Time
 	late      [trafficKinds]float64 // the share of messages that are delayed by up to `delay`
 	delay     time.Duration
+	delayMin  time.Duration // added to that random delay, which may be short
 	loss      float64
 }
 
@@ -106,7 +107,7 @@ func (c *simConn) send(data []byte) (sent time.Time) {
 	}
 	due = due.Add(owner.distance + owner.noise.upTo(owner.latency))
 	if owner.noise.chance(l.late[c.kind]) {
-		due = due.Add(owner.noise.upTo(l.delay))
+		due = due.Add(l.delayMin + owner.noise.upTo(l.delay))
 	}
 	if owner.noise.chance(l.loss) {
 		data, due = nil, due.Add(pick(owner.noise, 0, 20*time.Second))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import resource
 import signal
 import socket
 import subprocess
@@ -30,7 +31,7 @@ from gossip.agent.settings import AgentConfig
 from gossip.catalog import subprocesses
 from gossip.cli.main import main
 from gossip.rpc import Client
-from tests.support.agent_process import HEARS_HANGUPS, PATIENCE, agent
+from tests.support.agent_process import HEARS_HANGUPS, PATIENCE, agent, run
 from tests.support.nodes import SLOW_ENOUGH, next_of, node, serf_node
 from tests.support.waiting import until
 
@@ -453,11 +454,12 @@ async def test_tags_of_commands_outlive_a_restart_and_those_of_settings_do_not(
         assert member.tags == {"role": "db", "size": "3", "zone": "b"}
     for damaged in "", "[1]", '{"a": 1}', json.dumps({"a": "x" * 600}):
         file.write_text(damaged)
-        config = gossip.NodeConfig(tags={"role": "db"})
-        assert with_saved_tags(config, file) is config
-    async with started() as (client, said):
-        assert f"the tags in {file} are left out" in said
-        file.unlink()
+        with pytest.raises(gossip.ConfigError, match="Repair or delete the file"):
+            with_saved_tags(gossip.NodeConfig(tags={"role": "db"}), file)
+    code, _, said = await run("agent", "--bind", "127.0.0.1:0", "--tags-file", str(file))
+    assert (code, f"the tags in {file} cannot be used" in said) == (2, True)
+    file.unlink()
+    async with started() as (client, _):
         file.mkdir()
         with pytest.raises(gossip.RequestError, match="cannot be written"):
             await client.set_tags({"zone": "c"})
@@ -501,3 +503,12 @@ def test_a_wrong_file_stops_the_start_with_exit_code_2(tmp_path: Path) -> None:
     assert (done.exit_code, done.stdout) == (2, "")
     said = f"Error: {file}, line 1: nam: there is no such setting; did you mean name?\n"
     assert done.stderr == said
+
+
+@pytest.mark.parametrize(("hard", "wanted"), [(4000, 4000), (100_000, 65536)])
+async def test_an_agent_raises_its_soft_limit_of_open_files(hard: int, wanted: int) -> None:
+    if resource.getrlimit(resource.RLIMIT_NOFILE)[1] < hard:
+        pytest.skip("the hard limit of this machine is too low")
+    limited = "sh", "-c", f'ulimit -Sn 1024; ulimit -Hn {hard}; exec "$@"', "sh"
+    async with agent(begin=(*limited, *HEARS_HANGUPS)) as a:
+        assert resource.prlimit(a.process.pid, resource.RLIMIT_NOFILE) == (wanted, hard)

@@ -58,7 +58,8 @@ def test_a_scenario_in_utf_16_is_named(tmp_path):
     assert (done.exit_code, str(file) in done.stderr, ADVICE in done.stderr) == (1, True, True)
 
 
-def test_a_tags_file_in_latin_1_is_named(tmp_path, caplog):
+def test_a_tags_file_in_latin_1_is_named(tmp_path):
     (file := tmp_path / "tags").write_text('{"role": "größe"}', "latin-1")
-    assert with_saved_tags(gossip.NodeConfig(), file).tags == {}
-    assert (str(file) in caplog.text, ADVICE in caplog.text) == (True, True)
+    with pytest.raises(gossip.ConfigError) as refused:
+        with_saved_tags(gossip.NodeConfig(), file)
+    assert (str(file) in str(refused.value), ADVICE in str(refused.value)) == (True, True)

@@ -10,6 +10,7 @@ import pytest
 
 from gossip._admin.snapshot_archive import read_rows
 from tests.support.http_client import ask, server
+from tests.support.nodes import own_loopback
 from tests.support.signing_agents import agent
 from tests.support.snapshots import command, key, record, rule, snapshot
 
@@ -70,9 +71,29 @@ async def test_an_agent_that_has_given_up_on_its_seeds_saves_no_empty_snapshot(
         assert (refused.exit_code, "no contact" in refused.stderr) == (1, True)
         assert file.read_bytes() == good
         await ask(a.address, "kv/some", b"1")
-        assert "WARNING: the snapshot may be incomplete" in (await run(a, "save", file)).stderr
+        refused = await run(a, "save", file)
+        assert (refused.exit_code, "--stale" in refused.stderr) == (1, True)
+        assert file.read_bytes() == good
+        saved = await run(a, "save", file, "--stale")
+        assert (saved.exit_code, "WARNING: the snapshot may be" in saved.stderr) == (0, True)
         assert (tmp_path / "snap.old").read_bytes() == good
-        assert "WARNING: the snapshot may be incomplete" in (await run(a, "restore", file)).stderr
+        await ask(a.address, "kv/later", b"1")
+        refused = await run(a, "restore", file)
+        assert (refused.exit_code, "--yes" in refused.stderr) == (1, True)
+        assert (await ask(a.address, "kv/later")).status == 200
+        assert "WARNING: the snapshot may be" in (await run(a, "restore", file, "--yes")).stderr
+        assert (await ask(a.address, "kv/later")).status == 404
+
+
+@pytest.mark.parametrize(("has_other_seed", "code"), [(False, 0), (True, 1)])
+async def test_an_agent_whose_only_seed_is_itself_has_all_data(tmp_path, has_other_seed, code):
+    own = f"{own_loopback(1)}:7946"
+    seeds = [own, f"{own_loopback(2)}:7946"][: 1 + has_other_seed]
+    async with server("a", bind=own, seeds=lambda: seeds) as a:
+        a.api._context.desk.ready = lambda: True
+        await ask(a.address, "kv/some", b"1")
+        saved = await run(a, "save", tmp_path / "snap")
+        assert (saved.exit_code, "may be incomplete" in saved.stderr) == (code, has_other_seed)
 
 
 async def test_empty_snapshots_leave_the_last_good_one_beside_the_file(tmp_path):
@@ -113,15 +134,20 @@ async def test_a_snapshot_of_another_pool_needs_a_yes_only_at_a_terminal(
         assert (own.exit_code, own.stderr) == (0, "")
 
 
-async def test_an_empty_snapshot_deletes_keys_only_after_a_warning(tmp_path, monkeypatch):
+async def test_an_empty_snapshot_deletes_keys_only_after_a_yes(tmp_path, monkeypatch):
     file = tmp_path / "snap"
     file.write_bytes(snapshot())
     async with server("a") as a:
-        for is_terminal, typed, status in (True, "n\n", 200), (True, "y\n", 404), (False, "", 404):
+        for is_terminal, more, typed, code, status in [
+            (True, (), "n\n", 1, 200),
+            (True, (), "y\n", 0, 404),
+            (False, (), "", 1, 200),
+            (False, ("--yes",), "", 0, 404),
+        ]:
             monkeypatch.setattr("gossip.cli.snapshot.is_interactive", lambda at=is_terminal: at)
             await ask(a.address, "kv/mine", b"1")
-            done = await run(a, "restore", file, input=typed)
-            assert "WARNING: the snapshot is empty" in done.stderr
+            done = await run(a, "restore", file, *more, input=typed)
+            assert (done.exit_code, "the snapshot is empty" in done.stderr) == (code, True)
             assert (await ask(a.address, "kv/mine")).status == status
 
 

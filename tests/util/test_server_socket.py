@@ -57,7 +57,7 @@ async def test_a_limit_on_open_files_is_told_with_its_remedy(
         assert await clients[1][0].read() == b""
     assert caplog.messages[1:] == [
         "HTTP: 1 connections take half of the 2 files that this process may open: further ones "
-        "are closed; raise `ulimit -n`, or LimitNOFILE in the unit of systemd"
+        "are closed; raise `ulimit -n` and its hard limit, or LimitNOFILE in the unit of systemd"
     ]
     await door.close()
     for writer in (*taken, *(writer for _, writer in clients)):

@@ -142,8 +142,8 @@ async def test_the_workers_of_uvicorn_join_another_machine():
             await machine.run("cp -p gossip.key /etc/")
         await other.start(f"{settings}gossip agent --label site", "started ")
         await here.start(settings + server, "(startup complete.*){4}")
-        said = await here.until(request, '("name".*){5}')
-        assert "web-2" in {each["name"] for each in json.loads(said.partition("\n")[2])}
+        await here.until(request, "hello, ada")
+        await other.until("gossip members", "(alive.*){5}")
 
 
 @pytest.mark.cell(4, seconds=20)

@@ -254,10 +254,12 @@ class Session:
     Pass received bytes to `feed`. Then call `next` until it returns None: it returns bytes to
     write, or a request to execute. If the agent has no key, every client is trusted.
 
+    refusal: if set, the error for every command except the handshake.
     closed: the connection must be closed. key_rejected: the last `next` refused a wrong key.
     """
 
     auth_key: str = ""
+    refusal: str = ""
     trusted: bool = False
     closed: bool = False
     key_rejected: bool = False
@@ -269,7 +271,7 @@ class Session:
     )
 
     def __post_init__(self) -> None:
-        if not self.auth_key:
+        if not (self.auth_key or self.refusal):
             self._trust()
 
     def feed(self, received: bytes) -> None:
@@ -305,6 +307,8 @@ class Session:
         if not self._handshake_done and command != "handshake":
             self.closed = True
             return HANDSHAKE_REQUIRED
+        if self.refusal and command != "handshake":
+            return self.refusal
         if not self.trusted and command not in ("handshake", "auth"):
             return AUTH_REQUIRED
         if command not in COMMANDS:

@@ -54,7 +54,7 @@ def test_a_grant_to_a_service_that_cannot_use_it_is_a_warning(flags, warns):
 
 
 @pytest.mark.sockets(runs=1)
-async def test_every_reload_applies_the_grants(tmp_path, caplog):
+async def test_every_reload_applies_the_grants(tmp_path):
     def settings(services, *folders):
         return {
             "http_token_file": secret(tmp_path, "full", "full"),
@@ -74,8 +74,8 @@ async def test_every_reload_applies_the_grants(tmp_path, caplog):
         async for when in a.now_and_after_reload_and_restart():
             assert await granted() == ["b", "c"], when
         a.configure(**settings(["shop", "missing"], "b"))
-        await a.reload()
-        assert (await granted(), "restart the agent" in caplog.text) == (["b"], True)
+        await a._agent.reload()
+        assert (await granted(), a.context.reloaded) == (["b"], False)
         a.configure(**settings([], "b"))
         await a.reload()
         assert await granted() == []

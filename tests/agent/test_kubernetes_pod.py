@@ -1,13 +1,9 @@
 """What an agent in a pod relies on: a cheap readiness probe, and a warning about an open RPC."""
 
-import os
-
 import pytest
 
-from gossip._admin.commands import doctor
 from gossip.agent.component import Context
 from gossip.agent.component_list import INNER_COMPONENTS, build, running
-from gossip.agent.components.rpc import RpcComponent
 from gossip.agent.settings import AgentConfig
 from tests.support.catalog_nodes import node
 from tests.support.http_client import ask
@@ -31,16 +27,3 @@ async def test_the_readiness_probe_needs_no_token_and_waits_for_the_pool(tmp_pat
             assert (await ask(address, "/ready")).status == 503
             context.must_stop_rollout = context.ready = lambda: False
             assert (await ask(address, "/ready")).status == 503
-
-
-@pytest.mark.parametrize(
-    ("key", "rpc_auth", "warns"),
-    [(os.urandom(32), None, True), (os.urandom(32), "secret", False), (None, None, False)],
-    ids=["open", "rpc-key", "plaintext"],
-)
-async def test_the_doctor_warns_if_the_rpc_gives_away_the_key(key, rpc_auth, warns):
-    async with node("a", key=key) as own:
-        context = Context(own, AgentConfig(rpc_addr="127.0.0.1:0", rpc_auth=rpc_auth))
-        async with RpcComponent(context).running():
-            findings = (await doctor(context))["findings"]
-    assert [(x["code"], x["level"]) for x in findings] == [("rpc-key", "WARN")] * warns

@@ -5,7 +5,7 @@ The manual's exceptions (docs/operations.md, and "Services by HTTP" in docs/edge
 
 * A check that keeps its id, its type and its service keeps its status, even if it has changed.
 * A sidecar without a port in the file keeps its port. Here each sidecar has a port.
-* Only a restart turns tokens on or off, or applies a setting such as `datacenter`.
+* Only a restart applies a setting such as `datacenter`.
 * A reload removes no encryption key, and keeps the primary key. Here there are no keys.
 * Invalid definitions and changes by hand: see test_definition_sync.py.
 
@@ -196,8 +196,6 @@ async def test_a_reload_equals_a_start(seed, tmp_path, monkeypatch, caplog):
             requests = "".join(each for each in caplog.messages if "restart the agent" in each)
             if "datacenter" in requests:
                 del found["datacenter"], expected["datacenter"]
-            if "token_file" in requests and bool(found["tokens"][0]) != bool(expected["tokens"][0]):
-                del found["tokens"], expected["tokens"]
             assert found == expected
             assert statuses(agent) == {key: before.get(key, each) for key, each in initial.items()}
     assert not [each.message for each in caplog.records if each.levelno >= logging.ERROR]

@@ -25,7 +25,7 @@ from gossip.mesh.errors import AgentError
 from gossip.rpc import Client, NoAgentError
 from tests.support.catalog_nodes import node
 from tests.support.certificates import certificate
-from tests.support.mesh_pool import call, exchanged, program, proxy
+from tests.support.mesh_pool import call, exchanged, program, proxy, rule
 from tests.support.signing_agents import LEAF, NEXT, POOL, REGISTER, ROOTS, SERVICE, secret
 from tests.support.snapshots import command
 from tests.support.waiting import until
@@ -231,6 +231,7 @@ async def can_call(agent, leaf):
 
 async def ends_new_calls_only(agent, replace):
     """Checks that `replace` makes a certificate useless, except for a call that is open."""
+    await rule(agent, "allow")
 
     async def only_the_new_one_works():
         new = await certificate_of_web(agent)
@@ -244,6 +245,7 @@ async def ends_new_calls_only(agent, replace):
             await until(only_the_new_one_works, every=0.1)
             assert await exchanged(streams) == b"x"
         async for when in agent.now_and_after_reload_and_restart():
+            await rule(agent, "allow")  # the agent has no data_dir
             async with proxy(agent, "db", local=local):
                 assert await only_the_new_one_works(), when
 

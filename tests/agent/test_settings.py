@@ -137,10 +137,8 @@ def test_variables_that_tell_commands_which_agent_to_ask_do_not_move_this_one(
     settings = read(**asked)
     assert (settings.agent.rpc_addr, settings.agent.rpc_auth) == ("127.0.0.1:7373", None)
     assert (settings.mode, settings.warnings) == (Mode.AUTO, [])
-    # An agent that commands can reach without a key says so, as somebody may have meant it.
     settings = read(saved(tmp_path, 'rpc_addr = "127.0.0.1"'), **asked)
-    assert settings.agent.rpc_addr == "127.0.0.1"
-    assert "--rpc-auth-file" in " ".join(settings.warnings)
+    assert (settings.agent.rpc_addr, settings.agent.rpc_auth) == ("127.0.0.1", None)
 
 
 def test_a_key_of_commands_that_is_no_text_is_refused_and_not_shown(tmp_path: Path) -> None:
@@ -230,7 +228,7 @@ def test_a_protection_of_consul_s_agents_stops_this_one_only_if_it_is_on(tmp_pat
         ({"tls": {"https": {"cert_file": "a.pem"}}}, "for HTTPS, set 'http_cert_file'"),
         ({"verify_incoming_https": True}, "for HTTPS, set 'http_cert_file'"),
         ({"verify_incoming": True}, "line can go .* for its clients 'http_token_file'$"),
-        ({"acl": {"enabled": True}}, "set 'http_token_file', or every local user can write"),
+        ({"acl": {"enabled": True}}, "remove it, and set 'http_token_file'"),
     ],
 )
 def test_a_refused_protection_names_what_replaces_it(tmp_path, given, advice) -> None:

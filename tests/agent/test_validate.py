@@ -147,10 +147,10 @@ SERVICE_AT = 'service {{\nname = "{}"\naddress = {}\n}}\n'.format
         ("a.toml", 'log_level = "info"\n[ tags ]\nlog_level = "loud"', "3: log_level is", "loud"),
     ],
 )
-def test_a_likely_mistake_gets_a_warning_without_its_value(validate, name, text, said, value):
+def test_a_setting_below_tags_is_refused_without_its_value(validate, name, text, said, value):
     code, output = validate(text, name)
     assert f"{name}, line {said}" in output
-    assert (code, value in output, NO_FAULT in output) == (0, False, False)
+    assert (code, value in output, NO_FAULT in output) == (2, False, False)
 
 
 @pytest.mark.parametrize(

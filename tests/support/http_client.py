@@ -14,6 +14,7 @@ from gossip.catalog import Services
 from gossip.servers.http import Server
 
 from .catalog_nodes import node
+from .users import connection_of
 
 
 @asynccontextmanager
@@ -46,13 +47,22 @@ class Reply:
 
 
 async def ask(
-    address: gossip.Address, path: str, body: object = None, *, method: str = "", **headers: str
+    address: gossip.Address,
+    path: str,
+    body: object = None,
+    *,
+    method: str = "",
+    user: int | None = None,
+    **headers: str,
 ) -> Reply:
     """A GET, or a PUT where there is a body; headers: `Sec_Fetch_Site="none"`.
 
-    path: below `/v1/`, or from the root if it begins with `/`.
+    path: below `/v1/`, or from the root if it begins with `/`. user: the uid of the client.
     """
-    reader, writer = await asyncio.open_connection(*address)
+    if user is None:
+        reader, writer = await asyncio.open_connection(*address)
+    else:
+        reader, writer = await asyncio.open_connection(sock=connection_of(user, address))
     data = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode()
     method = method or ("GET" if body is None else "PUT")
     given = {"Host": str(address), "Connection": "close", "Content-Length": str(len(data))}

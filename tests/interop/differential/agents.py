@@ -107,6 +107,7 @@ class ConsulAgent(Agent):
     def command(self):
         settings = (
             "disable_update_check = true",
+            'default_intention_policy = "deny"',  # as ours
             f"dns_config {{ enable_truncate = {json.dumps(self.options.truncate)} }}",
             f"ports {{ http = {self.http_port}, dns = {self.dns_port}, grpc_tls = -1 }}",
             "performance { raft_multiplier = 1 }",

@@ -54,7 +54,7 @@ async def test_certificates_and_rules_for_users():
         assert "PRIVATE KEY" not in await here.run(f"{by('www-data')} {LEAF}/db")
 
         await here.type("gossip connect db --local 8500")
-        allow = block("docs/mesh-security.md", "intention create")
+        allow = block("docs/mesh-security.md", "intention create web db\n")
         command, shown = (
             block("docs/mesh-security.md", "$ gossip why").removeprefix("$ ").split("\n", 1)
         )

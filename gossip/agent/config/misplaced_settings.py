@@ -1,13 +1,11 @@
-"""Finds values in a valid file that are probably not read as their author meant them.
-
-The warnings repeat no value, since it may be a secret.
-"""
+"""Refuses settings below `[tags]`, where all members could read a secret. No error has a value."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 
+from gossip.agent.config.diagnostics import Diagnostics
 from gossip.agent.config.files import ConfigFile
 from gossip.agent.settings import ALL
 
@@ -20,20 +18,14 @@ _UNLIKELY_TAGS = {*ALL, "encrypt", "encrypt_key"} - _COMMON_TAGS
 _TAGS_HEADER = re.compile(r"^[ \t]*\[[ \t]*tags[ \t]*\]", re.MULTILINE)
 
 
-def likely_mistakes(file: ConfigFile) -> Iterator[str]:
-    """Yields the warnings about a file."""
-    if not file.is_foreign:
-        yield from _settings_below_tags(file)
-
-
-def _settings_below_tags(file: ConfigFile) -> Iterator[str]:
-    tags = file.values.get("tags")
+def refuse_settings_below_tags(file: ConfigFile, diagnostics: Diagnostics) -> None:
+    tags = None if file.is_foreign else file.values.get("tags")
     if isinstance(tags, Mapping) and (header := _TAGS_HEADER.search(file.text)):
         for name in sorted(tags.keys() & _UNLIKELY_TAGS):
-            location = _locate(file, name, rf"^[ \t]*{name}\b", header.end())
-            yield (
-                f"{location}: {name} is below [tags], so it is not a setting but a tag, which all "
-                "members can read: move it above [tags]. If you mean a tag, write tags = { ... }"
+            diagnostics.refuse(
+                _locate(file, name, rf"^[ \t]*{name}\b", header.end()),
+                f"{name} is below [tags], so it would be a tag, which all members can read: move "
+                "it above [tags]. If you mean a tag, write tags = { ... }",
             )
 
 

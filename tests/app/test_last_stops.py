@@ -47,7 +47,7 @@ async def test_a_promise_outlives_the_worker_that_gave_it(world, order):
 
 
 @pytest.mark.parametrize("count", [2, 3])
-@pytest.mark.parametrize("delay", [0.05, 0.15, -0.05, -0.15])
+@pytest.mark.parametrize("delay", [0, 0.05, 0.15, -0.05, -0.15])
 @gossip.sim.test(seeds=SEEDS)
 async def test_workers_whose_requests_cross_do_not_rely_on_each_other(world, count, delay):
     bank = Bank(world)
@@ -56,10 +56,32 @@ async def test_workers_whose_requests_cross_do_not_rely_on_each_other(world, cou
     calls = [await begin_transfer(world, bank, each, 3) for each in workers]
     world.network(delay=(0.1, 0.1))
     workers = workers if delay > 0 else workers[::-1]
-    await asyncio.gather(
-        *(seconds_to_stop(pool, each, after=n * abs(delay)) for n, each in enumerate(workers))
-    )
+    stops = [seconds_to_stop(pool, each, after=n * abs(delay)) for n, each in enumerate(workers)]
+    assert max(await asyncio.gather(*stops)) < 8
     await asyncio.gather(*calls)
+
+
+@gossip.sim.test(seeds=SEEDS)
+async def test_a_promise_that_is_read_together_with_its_givers_request_does_not_count(world):
+    bank = Bank(world)
+    first, second = await bank.pool.add(2)
+    call = await begin_transfer(world, bank, first, 3)
+    world.network(delay=(0.1, 0.1))
+    stops = asyncio.gather(
+        seconds_to_stop(bank.pool, first), seconds_to_stop(bank.pool, second, after=0.15)
+    )
+    await asyncio.sleep(0.05)
+    world.stall(first.host, 0.4)
+    await asyncio.gather(stops, call)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_promise_that_has_ended_is_not_taken_over(world):
+    worker, *_ = await Bank(world).pool.add(3)
+    keeper = worker.app._features.running(Calls)._executor.keeper
+    keeper._on_done(keeper.peers["w1"])
+    assert keeper._on_keep(keeper.peers["w2"], ["w1"])
+    assert keeper._promised == {"w2"}
 
 
 @gossip.sim.test(seeds=SEEDS)

@@ -90,6 +90,7 @@ def test_a_blocking_program_hands_over_and_dies_of_sigterm(pair, program, number
     old = pair.start(program)
     old.send_signal(number)
     assert old.wait(SECONDS_MAX) == -signal.SIGTERM
+    assert "exits" not in old.stdout.read()
     pair.assert_has_left()
 
 

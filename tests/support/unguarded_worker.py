@@ -11,6 +11,7 @@ if __name__ == "__main__" and sys.argv[1] == "gevent":
     monkey.patch_all()
 
 import asyncio
+import atexit
 import ctypes
 import faulthandler
 import multiprocessing
@@ -94,6 +95,7 @@ def in_blocking():
 
 
 def in_no_block():
+    atexit.register(say, "exits")  # which would race with the signal for the exit code
     site = declare(gossip.blocking)[0]
     site.start(node_of(gossip.blocking).start())
     idle()

@@ -1,4 +1,4 @@
-"""A command warns if its words may mean something else than their author thinks."""
+"""A command fails if its words may mean something else than their author thinks."""
 
 import json
 from contextlib import asynccontextmanager
@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from gossip.catalog.kv import encode_entry
-from tests.support.http_client import server
+from tests.support.http_client import ask, server
 from tests.support.signing_agents import agent
 from tests.support.snapshots import command
 
@@ -20,51 +20,43 @@ async def kv_command(*keys):
         for key in keys:
             a.node.state.shared[f"kv/{key}"] = encode_entry(b"old", 0)
         address = a.context.servers["rpc_addr"].address
-        yield lambda words: command("kv", *words.split(), "--rpc-addr", address)
+        yield lambda words, **given: command("kv", *words.split(), "--rpc-addr", address, **given)
 
 
-@pytest.mark.parametrize("stored", ["app/a", "other"])
-async def test_a_leading_slash_warns_only_if_it_makes_the_command_miss_a_key(stored):
-    async with kv_command(stored) as kv:
-        for words in (
-            *("export /app/", "put /app/a new", "list /app/", "delete /app/a"),
-            *("delete --recurse /app/", "get /app/a"),
-        ):
-            done = await kv(words)
-            assert done.exit_code == words.startswith("get"), words
-            assert ("WARNING" in done.stderr) == (stored == "app/a"), words
-        await kv("delete --recurse /")
-        assert (await kv(f"get {stored}")).stdout == "old"
-
-
-@pytest.mark.parametrize(
-    ("stored", "exported", "warns", "code"),
-    [
-        (["a"], [], True, 1),
-        (["a", "/b"], ["/b"], True, 0),
-        (["/b"], ["/b"], False, 0),
-        ([], [], False, 0),
-    ],
+WITH_SLASH = (
+    *("put /app/a new", "get /app/a", "export /app/", "export /", "list /app/", "delete /app/a"),
+    *("delete --recurse /app/", "delete --recurse /"),
 )
-async def test_the_export_of_a_slash_fails_if_it_misses_all_keys(stored, exported, warns, code):
-    async with kv_command(*stored) as kv:
-        done = await kv("export /")
-        assert [row["key"] for row in json.loads(done.stdout)] == exported
-        assert (done.stderr.startswith("WARNING"), done.exit_code) == (warns, code)
 
 
-async def test_a_value_that_names_a_file_is_stored_as_text_with_a_warning(tmp_path):
-    (tmp_path / "file").touch()
-    async with kv_command() as kv:
-        for name, warns in ("file", True), ("missing", False), (".", False):
-            value = f"@{tmp_path / name}"
-            assert ("to store that file" in (await kv(f"put a {value}")).stderr) == warns
-            assert (await kv("get a")).stdout == value
+async def test_a_key_that_matches_only_without_its_leading_slash_is_refused():
+    async with kv_command("app/a") as kv:
+        for words in WITH_SLASH:
+            done = await kv(words)
+            assert (done.exit_code, done.stdout) == (1, ""), words
+            assert "a leading slash counts" in done.stderr
+        assert json.loads((await kv("export")).stdout) == [
+            {"key": "app/a", "flags": 0, "value": "b2xk"}
+        ]
 
 
-async def test_an_intention_with_both_actions_gets_the_last_and_a_warning():
+async def test_a_script_that_always_writes_the_slash_works():
+    async with kv_command("other") as kv:
+        for words in WITH_SLASH[:-1]:
+            assert (await kv(words)).exit_code == 0, words
+
+
+async def test_a_value_that_looks_like_a_file_is_refused_unless_it_is_piped():
+    async with kv_command("a") as kv:
+        done = await kv("put a @daily")
+        assert (done.exit_code, "- < daily" in done.stderr) == (2, True)
+        assert (await kv("get a")).stdout == "old"
+        await kv("put a -", input="@daily")
+        assert (await kv("get a")).stdout == "@daily"
+
+
+async def test_an_intention_with_both_actions_is_refused():
     async with server("a") as a:
-        words = "intention", "create", "web", "db", "--replace", "--http", a.address
-        for last, warns in ("allow", True), ("deny", False):
-            done = await command(*words, "--deny", f"--{last}")
-            assert (done.stdout, "WARNING" in done.stderr) == (f"{last} web to db\n", warns)
+        words = "intention", "create", "web", "db", "--deny", "--allow", "--http", a.address
+        assert (await command(*words)).exit_code == 2
+        assert (await ask(a.address, "connect/intentions")).json == []

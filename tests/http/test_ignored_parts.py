@@ -1,4 +1,4 @@
-"""A part of a request that the agent accepts, but cannot carry out, is logged."""
+"""A part of a request that the agent cannot carry out is refused."""
 
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -7,36 +7,27 @@ import pytest
 
 import gossip
 from gossip.servers.http import Server
-from gossip.servers.http.params import warn_once
 from tests.support.catalog_nodes import services
 from tests.support.http_client import ask, server
 from tests.support.waiting import until
 
 
-@pytest.fixture(autouse=True)
-def forget_warnings():
-    warn_once.cache_clear()
-
-
-async def test_force_leave_with_wan_removes_no_member_of_the_local_pool(caplog):
+async def test_force_leave_with_wan_removes_no_member_of_the_local_pool():
     async with server("a") as a, services("b", a.services.node) as b:
         node = a.services.node
         await until(lambda: node.member("b"))
         await b.node.close()
         await until(lambda: node.member("b").status is gossip.Status.FAILED)
-        assert (await ask(a.address, "agent/force-leave/b?wan=1", b"")).status == 200
+        assert (await ask(a.address, "agent/force-leave/b?wan=1", b"")).status == 501
         assert node.member("b").status is gossip.Status.FAILED
-        assert "`wan` does nothing" in caplog.text
         await ask(a.address, "agent/force-leave/b?wan=false", b"")
         assert node.member("b").status is gossip.Status.LEFT
 
 
-async def test_a_filter_on_consuls_own_tags_hides_no_member_and_warns(caplog):
+async def test_a_filter_of_members_is_refused():
     async with server("a") as a:
-        for query, warnings in ("", 0), ("Tags.dc==dc1", 1):
-            [member] = (await ask(a.address, f"agent/members?filter={query}")).json
-            assert member["Name"] == "a"
-            assert caplog.text.count("agent/members does nothing") == warnings
+        for query, status in ("", 200), ("Tags.dc==dc1", 501):
+            assert (await ask(a.address, f"agent/members?filter={query}")).status == status
 
 
 @pytest.mark.parametrize("header", ["X_Consul_Namespace", "X_Consul_Partition"])
@@ -48,19 +39,27 @@ async def test_a_namespace_in_a_header_is_refused(header):
         assert (await ask(a.address, "kv/a?raw", **{header: "team"})).status == 400
 
 
-async def test_an_external_check_that_names_another_node_warns(caplog):
+async def test_an_external_check_that_names_another_node_is_refused():
     async with server("a") as a:
         for name in "", "DB", "other":
             body = {"Node": "db", "Address": "10.0.0.9", "Check": {"Name": "up", "Node": name}}
-            assert (await ask(a.address, "catalog/register", body)).json is True
-            assert ("Node does nothing" in caplog.text) == (name == "other")
+            reply = await ask(a.address, "catalog/register", body)
+            assert reply.status == (400 if name == "other" else 200)
 
 
-async def test_a_session_warns_of_checks_that_its_node_checks_override(caplog):
+async def test_the_roots_come_as_pem_on_request():
+    async with server("a", key=bytes(range(32))) as a:
+        roots = (await ask(a.address, "connect/ca/roots")).json["Roots"]
+        pem = (await ask(a.address, "connect/ca/roots?pem=true")).text
+        assert pem == "".join(each["RootCert"] for each in roots)
+        assert pem.startswith("-----BEGIN CERTIFICATE-----")
+
+
+async def test_a_session_is_refused_for_checks_that_its_node_checks_would_override():
     keys = SimpleNamespace(open=AsyncMock(return_value="1"))
     group = SimpleNamespace(status=SimpleNamespace(leader="a"), kv=keys)
     async with services("a") as own, Server(own, "127.0.0.1:0", group=group) as served:
         for name in "serfHealth", "disk":
             body = {"NodeChecks": ["serfHealth"], "Checks": [name]}
-            assert (await ask(served.address, "session/create", body)).status == 200
-            assert ("Checks does nothing" in caplog.text) == (name == "disk")
+            reply = await ask(served.address, "session/create", body)
+            assert reply.status == (501 if name == "disk" else 200)

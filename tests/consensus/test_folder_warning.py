@@ -1,5 +1,7 @@
 """A voter whose folder may vanish with its container says so."""
 
+from pathlib import Path
+
 import pytest
 
 import gossip
@@ -9,6 +11,7 @@ from gossip._admin.connectivity import examine
 from gossip._admin.context import AdminContext
 from gossip._io import mounts
 from gossip.consensus import group as group_module
+from gossip.consensus.membership import is_temporary
 from tests.support.fake_engine import program
 from tests.support.nodes import serf_node
 
@@ -17,10 +20,10 @@ VOLUMES = "/var/lib/kubelet/pods/7/volumes/kubernetes.io~"
 
 @pytest.fixture
 def mount(tmp_path, monkeypatch):
-    def mount(kind, root="/"):
+    def mount(kind, root="/", at=tmp_path):
         mounts.MOUNTS.write_text(
             "1 0 0:1 / / rw - overlay overlay rw\n"
-            f"2 1 8:1 {root} {tmp_path} rw shared:1 master:2 - {kind} /dev/a rw\n"
+            f"2 1 8:1 {root} {at} rw shared:1 master:2 - {kind} /dev/a rw\n"
         )
 
     monkeypatch.setattr(mounts, "MOUNTS", tmp_path / "mountinfo")
@@ -28,20 +31,21 @@ def mount(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("kind", "root", "may_vanish"),
+    ("kind", "root", "temporary"),
     [
         ("ext4", "/", False),
         ("xfs", f"{VOLUMES}local-volume/raft", False),
         ("xfs", f"{VOLUMES}empty-dir/raft", True),
         ("tmpfs", "/", True),
-        ("overlay", "/", True),
+        ("overlay", "/", False),
     ],
 )
-def test_which_disks_may_vanish(tmp_path, mount, kind, root, may_vanish):
-    assert not mounts.may_vanish(tmp_path)  # as on a system without that table
-    mount(kind, root)
-    assert mounts.may_vanish(tmp_path / "raft") == may_vanish
-    assert mounts.may_vanish(tmp_path.parent)
+def test_which_disks_are_temporary(monkeypatch, mount, kind, root, temporary):
+    monkeypatch.delenv("TMPDIR", raising=False)
+    assert not is_temporary(Path("/raft"))  # as on a system without that table
+    mount(kind, root, "/raft")
+    assert is_temporary(Path("/raft/a")) == temporary
+    assert mounts.may_vanish(Path("/raft/a")) == (kind == "overlay")
 
 
 @pytest.mark.sockets(runs=1)

@@ -79,6 +79,7 @@ def main() -> None:
         for host in hosts:
             command = ["env", f"GOSSIP_KEY={key}", sys.executable, "-m", "gossip", "agent"]
             command += ["--bind", host.address, "--join", hosts[0].address, "--log-level", "error"]
+            command += ["--data-dir", "off"]
             host.popen(*command, "--raft", f"{folder}/{host.address}", stdout=subprocess.DEVNULL)
         leader = wait_for_leader(hosts)
         at_leader = measure(leader)

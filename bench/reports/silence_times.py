@@ -191,6 +191,7 @@ async def times(size: int, victims: int) -> Mapping[str, list[tuple[float, float
                 "--key",
                 KEY,
                 "--json",
+                "--data-dir=off",
                 f"--config-file={file}",
             ]
 

@@ -56,7 +56,7 @@ class Datacenter:
         ip = self.host.address
         self.start_module(
             f"gossip agent --datacenter {self.name} --bind {ip} --key-file {self.name}.key "
-            f"--http 127.0.0.1:8500 --wan {ip} --wan-key-file wan.key "
+            f"--http 127.0.0.1:8500 --wan {ip} --wan-key-file wan.key --data-dir off "
             f"--wan-join {other.host.address} --failover"
         )
         until(lambda: self.request("/ready").status == 200)

@@ -14,7 +14,7 @@ secret() {
 
 machine_agent() {
     start machine-agent exec_at machine gossip agent --bind 10.0.0.5 --rpc-addr 127.0.0.1:7373 \
-        --config-file db.json "$@"
+        --config-file db.json --data-dir off "$@"
 }
 
 # rollout WORKLOAD REQUEST WHAT: the machine makes the request all the time, while pods are replaced.

@@ -19,7 +19,7 @@ async def start(machine, options="", seeds=ADDRESSES, raft="--raft raft --raft-p
     machine.environment["GOSSIP_RPC_AUTH"] = secret = "for gossip doctor and gossip kv"
     machine.write("rpc.key", secret)
     options += " --rpc-auth-file rpc.key" + "".join(f" --join {seed}" for seed in seeds)
-    agent = f"exec gossip agent --bind {own} --key-file gossip.key {raft}"
+    agent = f"exec gossip agent --bind {own} --key-file gossip.key --data-dir off {raft}"
     return await machine.start(f"{agent} {options}", "started ")
 
 

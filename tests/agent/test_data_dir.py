@@ -7,6 +7,7 @@ from click.testing import CliRunner
 
 import gossip
 from gossip.agent.config.merge_sources import load_settings
+from gossip.agent.lifecycle import Agent
 from gossip.cli.main import main
 
 SERVER = {"bind": "0.0.0.0", "plaintext": True}
@@ -53,7 +54,9 @@ def test_an_address_in_a_variable_counts(load):
 
 def test_a_file_of_serf_needs_none(load):
     serf = {"bind": "0.0.0.0", "encrypt_key": "AAECAwQFBgcICQoLDA0ODw==", "snapshot_path": "s"}
-    assert load(serf | {"event_handlers": ["a.sh"], "rpc_auth": "secret"}).lacks_data_dir
+    settings = load(serf | {"event_handlers": ["a.sh"], "rpc_auth": "secret"})
+    # `test_write_tables.py` shows what such an agent refuses.
+    assert Agent(settings.for_dry_run, reloads=True).context.lacks_data_dir
 
 
 def test_validate_takes_the_option(tmp_path):

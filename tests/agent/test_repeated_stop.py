@@ -22,6 +22,7 @@ class SlowGroup:
 
     def __init__(self, *_, **__):
         self.presence = SimpleNamespace()
+        self.kv = SimpleNamespace(hold=lambda: None)
         self.membership = SimpleNamespace(restarting=False)
         self.closing = asyncio.Event()
         self.spare_is_ready = asyncio.Event()

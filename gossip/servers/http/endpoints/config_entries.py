@@ -17,6 +17,7 @@ from gossip.errors import ArgumentError, ClockError, NoRoomError
 from gossip.servers.http import params
 from gossip.servers.http.endpoints.intentions import IntentionQuery, require_enforced
 from gossip.servers.http.handler_types import HandlerContext, Reply, Request, Routes
+from gossip.servers.http.lasting import saves_records
 from gossip.servers.http.params import HTTPError
 
 _log = logging.getLogger("gossip")
@@ -114,7 +115,7 @@ def _renew_denials(calls: ConnectManager, records: Mapping[str, bytes]) -> None:
 
 
 ROUTES: Routes = {
-    "config": {"PUT": _put},
+    "config": {"PUT": saves_records(_put)},
     f"config/{KIND}": {"GET": IntentionQuery(_list)},
-    f"config/{KIND}/": {"GET": IntentionQuery(_get), "DELETE": _delete},
+    f"config/{KIND}/": {"GET": IntentionQuery(_get), "DELETE": saves_records(_delete)},
 }

@@ -47,6 +47,15 @@ def test_off_names_no_folder(load):
     assert (settings.agent.data_dir, settings.node_config().state_path) == (None, None)
 
 
+def test_off_does_not_hide_the_data_in_a_folder_of_that_name(load, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "off").mkdir()
+    (tmp_path / "off/shared.db").touch()
+    with pytest.raises(gossip.ConfigError, match=r"write \./off"):
+        load({"data_dir": "off"})
+    assert load({"data_dir": "./off"}).node_config().state_path == "off/shared.db"
+
+
 def test_an_address_in_a_variable_counts(load):
     with pytest.raises(gossip.ConfigError, match="--data-dir"):
         load({"plaintext": True, **ASKING[0]}, GOSSIP_BIND="0.0.0.0")

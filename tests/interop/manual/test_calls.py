@@ -123,8 +123,8 @@ async def two_datacentres(here, there, name):
     keygen, first, second, *requests = lines_of(text)
     await here.run(f"{keygen}\ncp -p wan.key {there.home}")
     there.write("gossip.key", secret())
-    await here.type(first, f"--bind 10.1.0.7 {KEYED}")
-    await there.type(second, f"--bind 10.2.0.7 {KEYED}")
+    await here.type(first, f"--bind 10.1.0.7 --data-dir data {KEYED}")
+    await there.type(second, f"--bind 10.2.0.7 --data-dir data {KEYED}")
     return requests
 
 
@@ -144,7 +144,7 @@ async def test_the_forms_of_connect_and_its_gateways():
     addresses = "10.1.0.7 10.1.0.1 10.9.0.1", "10.2.0.7 10.9.0.2", "10.1.0.8"
     async with machines(*addresses) as (here, london, web):
         await two_datacentres(here, london, "london")
-        await web.type(f"gossip agent --bind 10.1.0.8 --join 10.1.0.7 {KEYED}")
+        await web.type(f"gossip agent --bind 10.1.0.8 --join 10.1.0.7 --data-dir data {KEYED}")
         for machine, name in (here, "near"), (london, "far"):
             machine.write("index.html", f"the {name} one")
             await machine.start("python -m http.server 5432", "Serving")

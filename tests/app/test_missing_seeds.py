@@ -119,6 +119,30 @@ async def test_a_worker_with_another_key_never_serves(world, caplog):
     assert "as long as a seed has another encryption key" in caplog.text
 
 
+@pytest.mark.parametrize("pause", [0, 5])
+@story
+async def test_two_workers_with_the_same_wrong_key_do_not_take_each_other_for_the_pool(
+    world, pause
+):
+    site = await Site(world).with_old_worker()
+    for name in "ab":
+        site.start(name, ["old", "a", "b", "test"], key=OTHER_KEY)
+        await fault_lasts(pause)
+    await fault_lasts(200)
+    assert [*site.serving] == ["old"]
+    await world.stop(site.old)
+    await site.until_serves("a", within=30)
+    await site.until_serves("b", within=15)
+
+
+@story
+async def test_a_seed_with_another_key_does_not_delay_a_worker_whose_app_is_served(world):
+    site = await Site(world).with_old_worker()
+    site.start("stranger", [], key=OTHER_KEY)
+    site.start("new", ["stranger", "old"])
+    await site.until_serves("new", within=1)
+
+
 @pytest.mark.parametrize(("seed", "starts"), [("web", True), ("web.example", False)])
 @story
 async def test_only_a_name_with_a_dot_waits_as_long_as_the_name_server_fails(

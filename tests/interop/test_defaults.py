@@ -85,6 +85,7 @@ class Load:
 async def test_a_reload_a_replaced_machine_and_a_slow_seed_keep_all_counts(server):
     need(server)
     async with site_with(COMMANDS[server]) as site:
+        del site.environment["GOSSIP_SEED_WAIT"]
         site.environment["GOSSIP_LABEL"] = "shop"
         assert {*site.environment} == {
             f"GOSSIP_{x}" for x in ("LABEL", "KEY_FILE", "BIND", "SEEDS")

@@ -34,6 +34,7 @@ async def name(page: str) -> str:
     return app.state.gossip.name
 
 if os.path.exists("slow"):
+    del os.environ["GOSSIP_SEED_WAIT"]  # beside the old workers, missing seeds must cause no wait
     time.sleep(8)
 """
 CUT = """table inet cut {

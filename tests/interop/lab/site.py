@@ -168,6 +168,7 @@ class Site:
         exports = block("docs/production.md", "GOSSIP_SEEDS=").splitlines()
         self.environment = dict(line.split()[1].split("=") for line in exports)
         self.environment["GOSSIP_KEY_FILE"] = str(folder / "key")
+        self.environment["GOSSIP_SEED_WAIT"] = "0"  # most tests start one of the seeds alone
         self.ports = self.environment["GOSSIP_BIND"].rpartition(":")[2]
         (folder / "key").write_text(gossip.encode_key(gossip.generate_key()))
         (folder / "key").chmod(0o600)

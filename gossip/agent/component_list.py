@@ -37,7 +37,7 @@ INNER_COMPONENTS: tuple[type[Component], ...] = (
     TagsFileComponent,
     RememberedMembersComponent,
     MetricsComponent,
-    RpcComponent,  # stops after Raft, because `gossip leave` waits for its connection to end
+    RpcComponent,  # stops after Raft, because `gossip leave` gets its response then
     CatalogComponent,
     KubernetesSyncComponent,
     ConnectCAComponent,

@@ -149,6 +149,7 @@ COMMANDS: Mapping[str, Command] = {
     "gossip-members": Command(response=True),
     "gossip-stats": Command(response=True),
     "gossip-keys": Command(response=True),
+    "gossip-leave": Command(),  # responds when the agent has closed its Raft group
     "gossip-doctor": Command({"Nodes": texts}, response=True),
     "gossip-why": Command({"Node": text}, response=True),
     "gossip-events": Command({"Kinds": texts}, records=True),

@@ -11,7 +11,6 @@ from click.testing import CliRunner
 from gossip.agent import lifecycle
 from gossip.agent.config.merge_sources import load_settings
 from gossip.cli.main import main
-from gossip.rpc.commands import Commands
 from tests.support.waiting import SECONDS_MAX
 
 pytestmark = pytest.mark.sockets(runs=1)
@@ -23,7 +22,7 @@ class SlowGroup:
     def __init__(self, *_, **__):
         self.presence = SimpleNamespace()
         self.kv = SimpleNamespace(hold=lambda: None)
-        self.membership = SimpleNamespace(restarting=False)
+        self.membership = SimpleNamespace(restarting=False, handover_failure="")
         self.closing = asyncio.Event()
         self.spare_is_ready = asyncio.Event()
         self.has_handed_over = False
@@ -62,26 +61,25 @@ async def test_a_second_request_to_stop_lets_the_handover_end(monkeypatch, tmp_p
     assert group.has_handed_over
 
 
-async def test_gossip_leave_returns_only_when_the_vote_has_moved(monkeypatch, tmp_path):
+@pytest.mark.parametrize(("failure", "code"), [("", 0), ("no spare has taken the vote", 1)])
+async def test_gossip_leave_returns_only_when_the_handover_has_ended_and_says_how(
+    monkeypatch, tmp_path, failure, code
+):
     monkeypatch.setattr(lifecycle, "log_to_stderr", lambda *_: logging.NullHandler())
     monkeypatch.setattr("gossip.consensus.Group", SlowGroup)
     flags = {"bind": "127.0.0.1:0", "serve": "off", "raft": str(tmp_path)}
     flags |= {"rpc_addr": "127.0.0.1:0", "http": "127.0.0.1:0"}
-    started, stats = asyncio.Event(), Commands._stats
-
-    async def end_the_handover_if_asked_during_it(*given):
-        if group.closing.is_set():
-            group.spare_is_ready.set()
-        return await stats(*given)
-
-    monkeypatch.setattr(Commands, "_stats", end_the_handover_if_asked_during_it)
+    started = asyncio.Event()
     agent = lifecycle.Agent(lambda: load_settings(flags, environment={}), reloads=False)
     group = agent.context.group
     async with asyncio.timeout(SECONDS_MAX), asyncio.TaskGroup() as tasks:
         tasks.create_task(agent.run(lambda *_: started.set()))
         await started.wait()
         words = ["leave", f"--rpc-addr={agent.context.address_of('rpc_addr')}"]
-        done = await asyncio.to_thread(CliRunner().invoke, main, words)
-        result = done.exit_code, group.has_handed_over
+        leaving = tasks.create_task(asyncio.to_thread(CliRunner().invoke, main, words))
+        await group.closing.wait()
+        has_returned_early, _ = await asyncio.wait([leaving], timeout=0.2)
+        group.membership.handover_failure = failure
         group.spare_is_ready.set()
-    assert result == (0, True)
+        done = await leaving
+    assert (has_returned_early, done.exit_code, failure in done.stderr) == (set(), code, True)

@@ -70,7 +70,7 @@ async def test_they_wait_for_a_service_that_is_blocked_but_not_for_one_that_is_g
         assert MAINTENANCE not in statuses(a)
 
 
-async def test_a_check_that_cannot_come_back_does_not_cost_the_service(agent, caplog):
+async def test_a_check_that_cannot_come_back_is_critical_unless_another_has_its_id(agent, caplog):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
         async with agent(WEB) as a:
             for check in TTL(3600, id="own"), TTL(3600, id="of-db"), PID(process.pid, id="pid"):
@@ -79,8 +79,10 @@ async def test_a_check_that_cannot_come_back_does_not_cost_the_service(agent, ca
         async with agent(with_check("db", "of-db"), with_check("web", "taken")) as a:
             process.communicate()
             await a.reload(with_check("db", "of-db"), with_check("web", "own"))
-            assert statuses(a) == {"own": "passing", "of-db": "passing", "taken": "critical"}
-    assert all(f"check {id} is left out" in caplog.text for id in ("of-db", "pid"))
+            passing = dict.fromkeys(("own", "of-db"), "passing")
+            assert statuses(a) == passing | {"taken": "critical", "pid": "critical"}
+            assert a.catalog.own_checks["pid"].service_id == "web"
+    assert "check of-db is left out" in caplog.text
 
 
 async def test_maintenance_begins_on_a_full_disk(agent, monkeypatch, caplog):

@@ -256,7 +256,7 @@ def test_a_hangup_reads_the_files_again_and_systemd_is_told(tmp_path: Path) -> N
             code, errors = await a.end()
             assert code == 0
             first, second = errors.splitlines()
-            assert first == "WARNING: restart the agent to apply the changes to: label"
+            assert first == "ERROR: restart the agent to apply the changes to: label"
             assert second.startswith("ERROR: the settings stay as they were: ")
             assert "agent.toml, line 1: tags: must be a dictionary of strings" in second
 

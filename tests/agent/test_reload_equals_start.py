@@ -1,5 +1,5 @@
 """After random edits of valid files and a reload, an agent has what a new agent has with those
-files, or its log has asked for a restart. Unchanged checks keep their status.
+files, or the reload has failed and asked for a restart. Unchanged checks keep their status.
 
 The manual's exceptions (docs/operations.md, and "Services by HTTP" in docs/edge-cases.md):
 
@@ -22,9 +22,12 @@ from dataclasses import replace
 
 import pytest
 
+import gossip
+from gossip._admin import commands
 from gossip.agent import lifecycle
 from gossip.agent.config.merge_sources import load_settings
 from gossip.catalog import TCP, Health
+from tests.agent.restartable_agent import RestartableAgent
 from tests.support.http_client import ask
 from tests.support.waiting import until
 
@@ -188,14 +191,27 @@ async def test_a_reload_equals_a_start(seed, tmp_path, monkeypatch, caplog):
                 edit()
             files.write()
             await agent.reload()
-            assert agent.context.reloaded
             async with started(files) as new:
                 expected = await state_of(new, files.tokens)
                 initial = statuses(new)
             found = await state_of(agent, files.tokens)
-            requests = "".join(each for each in caplog.messages if "restart the agent" in each)
-            if "datacenter" in requests:
+            is_moved = found["datacenter"] != expected["datacenter"]
+            assert agent.context.reloaded is not is_moved
+            assert agent.context.needs_restart == "datacenter" * is_moved
+            if is_moved:
                 del found["datacenter"], expected["datacenter"]
             assert found == expected
             assert statuses(agent) == {key: before.get(key, each) for key, each in initial.items()}
-    assert not [each.message for each in caplog.records if each.levelno >= logging.ERROR]
+    errors = {each.message for each in caplog.records if each.levelno >= logging.ERROR}
+    assert errors <= {"restart the agent to apply the changes to: datacenter"}
+
+
+async def test_a_reload_that_needs_a_restart_fails_until_the_change_is_undone(tmp_path):
+    async with RestartableAgent(tmp_path, log_level="error") as a:
+        a.configure(log_level="warn", probe_interval=2)
+        for _ in range(2):
+            with pytest.raises(gossip.StateError, match=r"restart the agent .*: probe_interval$"):
+                await commands.reload(a.context)
+        assert a.context.config.log_level == "warn"
+        a.configure(log_level="warn")
+        await commands.reload(a.context)

@@ -86,10 +86,13 @@ async def test_a_process_that_ended_meanwhile_is_not_registered_again(tmp_path, 
             await own.close()
         process.kill()
     (tmp_path / "broken.json").write_text("{")
-    assert await restarted(tmp_path) == {"self": "passing"}
-    assert "check job is left out" in caplog.text
+    assert await restarted(tmp_path) == {"self": "critical"}  # by the node's check
+    assert "check job is critical until" in caplog.text
     async with node("a") as own, Services(own, folder=RegistrationStore(tmp_path)) as found:
-        assert "disk" in found.own_checks
+        checks = found.own_checks
+        assert (checks["disk"].status, checks["job"].status) == ("passing", "critical")
+        await found.remove_check("job")
+        assert [each.name for each in found.find("self", passing=True)] == ["self"]
     assert f"process {process.pid} has ended" in caplog.text
     assert "broken.json is left out" in caplog.text
 

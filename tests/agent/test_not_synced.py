@@ -1,7 +1,6 @@
 """A member that has never had the data of its pool. Each loopback address is a machine."""
 
 import asyncio
-import json
 import sqlite3
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from types import SimpleNamespace
@@ -19,7 +18,8 @@ from gossip.agent.component_list import INNER_COMPONENTS, build, running
 from gossip.agent.settings import AgentConfig
 from gossip.catalog import Intentions, readiness
 from gossip.catalog.readiness import PoolData
-from gossip.cli import intention, kv
+from gossip.cli import intention
+from gossip.cli.main import main
 from gossip.mesh import Mesh, agent_client
 from tests.support.catalog_nodes import node, services
 from tests.support.mesh_pool import KEY, program, proxy, rule
@@ -258,19 +258,20 @@ async def test_the_command_creates_an_intention_that_may_replace_an_unknown_one(
         assert (await new.ask(CHECK)).json["Allowed"]
 
 
-async def test_an_export_warns_until_the_agent_has_synced():
+@pytest.mark.parametrize("verb", ["export", "list"])
+async def test_an_export_fails_until_the_agent_has_synced(verb):
     async def export():
-        words = "export", "--rpc-addr", f"{HERE}:7373"
-        result = await asyncio.to_thread(CliRunner().invoke, kv.command, words)
-        assert [row["key"] for row in json.loads(result.stdout)] == ["x"]
-        return result.stderr
+        words = verb, "--rpc-addr", f"{HERE}:7373"
+        return await asyncio.to_thread(CliRunner().invoke, main, ["kv", *words])
 
     async with agent({"rpc_addr": f"{HERE}:7373"}) as new:
         await new.ask("kv/x", b"1")
-        assert "keys may be missing: not synced yet" in await export()
+        failed = await export()
+        assert (failed.exit_code, failed.stdout, "not synced yet" in failed.stderr) == (1, "", True)
         async with seed():
             await until(lambda: not new.context.not_synced())
-            assert not await export()
+            done = await export()
+            assert (done.exit_code, "x" in done.stdout, done.stderr) == (0, True, "")
 
 
 async def test_a_lookup_before_the_join_names_the_seeds(monkeypatch):

@@ -208,10 +208,10 @@ async def test_a_reload_equals_a_start(seed, tmp_path, monkeypatch, caplog):
 
 async def test_a_reload_that_needs_a_restart_fails_until_the_change_is_undone(tmp_path):
     async with RestartableAgent(tmp_path, log_level="error") as a:
-        a.configure(log_level="warn", probe_interval=2)
+        a.configure(log_level="warn", datacenter="other")
         for _ in range(2):
-            with pytest.raises(gossip.StateError, match=r"restart the agent .*: probe_interval$"):
+            with pytest.raises(gossip.StateError, match=r"restart the agent .*: datacenter$"):
                 await commands.reload(a.context)
-        assert a.context.config.log_level == "warn"
+        assert a.context.config.log_level == "warning"
         a.configure(log_level="warn")
         await commands.reload(a.context)

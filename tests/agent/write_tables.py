@@ -106,7 +106,7 @@ LOST_AFTER_A_KILL = {
     **dict.fromkeys(("rpc event", "rpc query", "rpc respond"), EVENT),
     "rpc join": JOINED,
     "rpc force-leave": REMOVED,
-    "rpc leave": LEFT,
+    **dict.fromkeys(("rpc leave", "rpc gossip-leave"), LEFT),
     "rpc tags": "nothing with `tags_file`, which it writes first; else the change, as in Serf",
     **{f"rpc {verb}-key": KEYS for verb in ("install", "use", "remove")},
     "rpc gossip-ask": like(
@@ -225,6 +225,7 @@ IGNORED_PARTS = {
         f"rpc {name}": Ignored(note="fields that Serf does not know, as in Serf")
         for name in (
             *("event", "query", "respond", "join", "force-leave", "leave", "tags"),
+            "gossip-leave",
             *("install-key", "use-key", "remove-key"),
         )
     },

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import asyncio
 import os
+import socket
 import sqlite3
 import subprocess
 import sys
@@ -204,13 +205,19 @@ async def test_a_file_forgets_deletions_as_old_as_those_that_nodes_forget(tmp_pa
     ],
     ids=["zeros", "cut short", "zeros inside"],
 )
-async def test_a_damaged_file_is_put_aside_and_written_again(
+async def test_a_damaged_file_stops_a_sole_node_and_is_written_again_beside_others(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, damage: Callable[[bytes], bytes]
 ) -> None:
     path = tmp_path / "shared.db"
     async with serf_node("a", state=True, state_path=path) as a:
         a.state.shared.update({f"k{number}": bytes(999) for number in range(50)})
-    path.write_bytes(damage(path.read_bytes()))
+    path.write_bytes(damaged := damage(path.read_bytes()))
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        own = f"127.0.0.1:{free.getsockname()[1]}"
+    for alone in {}, {"bind": own, "seeds": [own]}:
+        with pytest.raises(gossip.ConfigError, match="no other member has its records"):
+            await serf_node("a", state=True, state_path=path, **alone).start()
+        assert path.read_bytes() == damaged
     async with serf_node("b", state=True) as b:
         b.state.shared["k"] = b"1"
         async with serf_node("a", b, state=True, state_path=path) as a:

@@ -104,10 +104,19 @@ class ConsulAgent(Agent):
     dns_port = 18600
     restart_signal = signal.SIGKILL
 
+    async def request(self, method, path, body=None, seconds=WITHIN):
+        """Denies a call without a rule, as our agent does. This Consul needs ACLs for that."""
+        reply = await super().request(method, path, body, seconds)
+        if path.startswith("connect/intentions/check") and reply.body == {"Allowed": True}:
+            source, name = (URL(path).query[each] for each in ("source", "destination"))
+            rules = await self.get("connect/intentions/match", f"by=destination&name={name}")
+            has_rule = any(rule["SourceName"] in (source, "*") for rule in rules.body[name] or ())
+            return reply._replace(body={"Allowed": has_rule})
+        return reply
+
     def command(self):
         settings = (
             "disable_update_check = true",
-            'default_intention_policy = "deny"',  # as ours
             f"dns_config {{ enable_truncate = {json.dumps(self.options.truncate)} }}",
             f"ports {{ http = {self.http_port}, dns = {self.dns_port}, grpc_tls = -1 }}",
             "performance { raft_multiplier = 1 }",

@@ -118,8 +118,8 @@ class Client:
     def join(self, *addresses: str, replay: bool = False) -> int:
         return self._wait(self._async.join(*addresses, replay=replay))
 
-    def leave(self) -> None:
-        self._wait(self._async.leave())
+    def leave(self, *, handover: bool = False) -> None:
+        self._wait(self._async.leave(handover=handover))
 
     def force_leave(self, name: str, *, prune: bool = False) -> None:
         self._wait(self._async.force_leave(name, prune=prune))

@@ -221,3 +221,23 @@ def test_an_engine_without_roles_or_zones_is_refused_as_too_old(tmp_path, monkey
                 await gossip.consensus.Group(node, directory=tmp_path, expect=1).start()
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("ending", "failure"),
+    [("", ""), ("exit('no spare')", "no spare"), ("import signal; signal.pause()", "the Raft")],
+)
+async def test_a_leave_notes_why_the_vote_has_not_moved(tmp_path, monkeypatch, ending, failure):
+    program(tmp_path, monkeypatch)
+    with (tmp_path / "engine").open("a") as file:
+        file.write(ending)
+    if "pause" in ending:
+        monkeypatch.setattr(engine_process, "HANDOVER_TIMEOUT", 0.01)
+
+    async def begun(_):
+        pass
+
+    engine = engine_process.Engine("a", dict, begun, lambda _: None, lambda: None)
+    await engine.start()
+    await engine.close(leave=True)
+    assert engine.handover_failure[:8] == failure

@@ -143,7 +143,7 @@ async def test_the_workers_of_uvicorn_join_another_machine():
         await other.start(f"{settings}gossip agent --label site", "started ")
         await here.start(settings + server, "(startup complete.*){4}")
         await here.until(request, "hello, ada")
-        await other.until("gossip members", "(alive.*){5}")
+        await other.until(f"{settings}gossip members --label site", "(alive.*){5}")
 
 
 @pytest.mark.cell(4, seconds=20)

@@ -9,7 +9,7 @@ import threading
 from collections import Counter, defaultdict, deque
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
-from datetime import date, datetime, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Generic, Literal, NamedTuple, NotRequired, TypedDict, TypeVar
@@ -685,3 +685,15 @@ class OwnFields(timedelta):
 def test_a_subclass_of_timedelta_keeps_its_length():
     assert copy_of(timedelta, SignedSeconds(hours=-1)) == timedelta(hours=-1)
     assert copy_of(timedelta, OwnFields()) == timedelta(days=3)
+
+
+@pytest.mark.parametrize("name", ["UTC", "Etc/UTC"])
+@pytest.mark.parametrize("value", [datetime(2027, 1, 5, 9), time(9)])
+def test_the_utc_of_django_and_psycopg_is_sent_as_plain_utc(name, value):
+    encode = Codec(type(value), "it").encode
+    assert encode(value.replace(tzinfo=ZoneInfo(name))) == encode(value.replace(tzinfo=UTC))
+
+
+def test_a_zone_whose_offset_is_zero_only_in_winter_is_kept():
+    london = ZoneInfo("Europe/London")
+    assert copy_of(datetime, datetime(2027, 1, 5, 9, tzinfo=london)).tzinfo is london

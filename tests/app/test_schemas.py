@@ -102,6 +102,17 @@ async def test_a_renamed_function_is_refused_and_both_names_then_find_the_entrie
 
 @with_and_without_store
 @once
+async def test_a_member_of_an_enum_is_renamed_as_the_error_says(world, store):
+    deploys = await after(world, store, roles({"GUEST": 1}))
+    with pytest.raises(gossip.StateError, match="keep both names for one deploy"):
+        await deploys.start(roles({"VISITOR": 1}))
+    await deploys.roll(roles({"VISITOR": 1, "GUEST": 1}))
+    await deploys.roll(roles({"VISITOR": 1}))
+    assert not await deploys.check()
+
+
+@with_and_without_store
+@once
 async def test_a_rollback_by_two_versions_across_a_rename_is_refused(world, store):
     steps = [aliased(name, "points", "balance") for name in ("points", "balance")]
     assert await refusal_of(await after(world, store, POINTS, *steps), POINTS)

@@ -6,11 +6,13 @@ import functools
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import click
 from click.core import ParameterSource
 
+from gossip._io.files import warn_if_public
 from gossip.cli._agent_address import HTTP, ExpectedAgent, expected_agent
 from gossip.cli._output import NoAgent
 from gossip.mesh import AgentError
@@ -57,9 +59,11 @@ def http(command: Callable[..., Any]) -> Callable[..., Any]:
         names = HTTP.parameter, "token_file", "ca_file"
         url, token_file, ca_file = (_context_of(name).params[name] for name in names)
         token = os.environ.get("GOSSIP_HTTP_TOKEN", "")
-        if "://" not in url and (ca_file or _has_consul_ssl(url)):
+        if "://" not in url and _has_consul_ssl(url):
             url = f"https://{url}"  # or the token would be sent unencrypted
         agent = _Client(url, token_file, ca_file, token=token)
+        if token_file is not None:
+            warn_if_public(Path(token_file).expanduser(), "this secret")
         agent.expected = expected_agent(HTTP, _context_of(HTTP.parameter))
         return command(agent=agent, **{name: given[name] for name in given.keys() - names})
 

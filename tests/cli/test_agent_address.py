@@ -264,6 +264,20 @@ def test_an_agent_that_is_said_to_serve_https_gets_no_token_in_the_clear(
     assert CliRunner().invoke(show, options, env=variables).output == f"{url}\n"
 
 
+def test_the_client_of_a_mesh_uses_https_if_it_has_a_ca_file(monkeypatch):
+    monkeypatch.setattr("gossip.mesh.agent_client.client_context", lambda _: None)
+    assert AgentClient("127.0.0.1:1", ca_file="ca.pem").url == "https://127.0.0.1:1"
+
+
+@pytest.mark.parametrize(("mode", "warns"), [(0o644, True), (0o640, False)])
+def test_a_command_warns_of_a_token_file_that_everybody_can_read(tmp_path, caplog, mode, warns):
+    (file := tmp_path / "token").write_text("secret")
+    file.chmod(mode)
+    nothing = click.command()(_http_client.http(lambda agent: None))
+    assert CliRunner().invoke(nothing, ["--token-file", str(file)]).exit_code == 0
+    assert (f"{file}: everybody on this machine can read" in caplog.text) is warns
+
+
 def test_an_address_with_a_query_is_refused():
     with pytest.raises(gossip.ConfigError, match="dc=west"):
         AgentClient("127.0.0.1:1?dc=west")

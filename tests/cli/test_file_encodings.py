@@ -48,7 +48,8 @@ def test_utf_16_is_refused_with_the_name_of_the_file_and_the_remedy(tmp_path, na
     with pytest.raises((gossip.ConfigError, FileError)) as raised:
         load(file)
     assert str(file) in str(raised.value)
-    if encoding == "utf-16":  # without a byte-order mark it decodes, and its parser refuses it
+    # Without a byte-order mark it decodes, and the parser of settings or keys refuses it.
+    if encoding == "utf-16" or name.endswith((".token", ".key")):
         assert ADVICE in str(raised.value)
 
 

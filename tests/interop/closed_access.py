@@ -5,6 +5,7 @@ It needs root, `peers/released.sh`, `peers/clients.sh` and `peers/spring.sh`.
 """
 
 import asyncio
+import itertools
 import os
 import shutil
 import signal
@@ -55,7 +56,7 @@ def as_user(user):
 
 
 def packages(release):
-    return f"{pool.site_of(release)}:{site_of(release) if release else pool.PACKAGES}"
+    return f"{pool.engine_site(release)}:{site_of(release) if release else pool.PACKAGES}"
 
 
 def command(release):
@@ -155,17 +156,18 @@ async def upgrade_under_three_clients():
         database = keep(consul_programs.Database("db", agent, folder))
         database.use_token(None)
         shutil.chown(database.folder, "daemon")
-        await database.start(as_user("daemon"))
+        await database.start([*as_user("daemon"), f"HOME={database.folder}"])
         shop = keep(spring_cloud.Shop("shop"))
         shop.token, shop.inside = "", as_user("www-data")
         await shop.start("5.1", agent, folder)
         job = keep(PyConsul("job"))
         await job.start(agent, "nobody")
 
+        writes = itertools.count()
+
         async def all_work(color):
-            await agent.says("kv/config/shop/color", color.encode())
             await job.is_served_again()
-            await until(lambda: has_color(color))
+            await waiting.until(lambda: has_color(color), WITHIN, every=3)
             await until(lambda: database.sql("select 1 where not pg_is_in_recovery()"))
             rounds = sum("the leader with the lock" in line for line in database.log) + 2
             await until(lambda: sum("the leader with the lock" in x for x in database.log) > rounds)
@@ -173,6 +175,8 @@ async def upgrade_under_three_clients():
             print(f"all three clients work {color}")
 
         async def has_color(color):
+            """Writes each time, since Spring misses a change that comes before its first watch."""
+            await agent.says("kv/config/shop/color", f"{color}, {next(writes)}".encode())
             shown = await ask(gossip.Address(agent.address.host, 8080), "/colors")
             return color in shown.text
 

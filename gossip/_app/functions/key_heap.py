@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+from collections.abc import Iterator
 from math import inf
 
 _SPARE_ITEMS = 64
@@ -18,6 +19,9 @@ class KeyHeap:
 
     def __len__(self) -> int:
         return len(self._times)
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._times)
 
     def __contains__(self, key: bytes) -> bool:
         return key in self._times

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from functools import partial
@@ -80,6 +81,32 @@ async def stored_call() -> AsyncIterator[Call]:
 
 
 @asynccontextmanager
+async def due_call() -> AsyncIterator[Call]:
+    """A call in the owner makes its entry due, beside 1,000 that wait."""
+    app, ended = gossip.App("site"), asyncio.Event()
+    holds = {str(number): time.time() + HOUR for number in range(1000)}
+    function = partial(app.function, handover=holds, serial=True, timeout=PATIENCE)
+
+    @function(handover_type=dict[str, float])
+    async def hold(seat: str) -> None:
+        holds[seat] = 1.0
+
+    @function(due=float)
+    async def release(seat: str) -> None:
+        del holds[seat]
+        ended.set()
+
+    async def hold_and_wait() -> None:
+        ended.clear()
+        await hold.at_owner("home")
+        await ended.wait()
+
+    async with gossip.Node("server", **SETTINGS) as node, app.run(node):
+        yield hold_and_wait
+        await node.close()  # it would wait for a successor
+
+
+@asynccontextmanager
 async def topic_message() -> AsyncIterator[Call]:
     async with (
         gossip.Node("listener", topics=True, **SETTINGS) as first,
@@ -116,6 +143,7 @@ WORK = {
     "stored_call": stored_call,
     "serial_call": partial(calling, partial(declare_serial, calls=1)),
     "two_serial_calls": partial(calling, partial(declare_serial, calls=2)),
+    "due_call": due_call,
     "topic_message": topic_message,
     "typed_values": typed_values,
 }

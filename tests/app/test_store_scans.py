@@ -12,6 +12,8 @@ import gossip.sim
 from gossip._app.entries.stored import scans
 from gossip._app.entries.stored.loader import RowLoader
 from gossip._app.entries.stored.scanner import PossibleOwners
+from gossip._app.feature import Feature
+from gossip._app.functions.keeper import Keeper
 from gossip._app.ownership.feature import Ownership
 from gossip._app.ownership.view import Servers, seed_of
 from gossip._store import limits
@@ -331,8 +333,12 @@ async def test_a_wrong_all_named_message_is_corrected(world, monkeypatch):
 
 @pytest.mark.parametrize("pause", [0, 1])
 @once
-async def test_a_newcomer_finds_the_entries_of_a_worker_that_had_no_successor(world, pause):
-    """Both workers stop. The newcomer meets only the one that still runs a call."""
+async def test_a_newcomer_finds_the_entries_of_a_worker_that_had_no_successor(
+    world, monkeypatch, pause
+):
+    """Both workers stop. The newcomer meets only the one that still runs a call. That one has no
+    promise of the other, as if its request had got no answer."""
+    monkeypatch.setattr(Keeper, "keep_keys", Feature.keep_keys)
 
     def with_a_slow_call(app, worker):
         counter(app, worker)

@@ -495,7 +495,7 @@ async def test_a_reload_changes_the_settings_that_are_declared_so() -> None:
     await agent.reload()
     own = agent.context.config
     assert (own.handler_timeout, own.leave_on_terminate, own.datacenter) == (5.0, False, "dc1")
-    assert agent.context.reloaded
+    assert not agent.context.reloaded  # the datacenter needs a restart
 
 
 def parsed(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> Settings:

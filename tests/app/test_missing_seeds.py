@@ -54,6 +54,8 @@ class Site:
                 for each in apps:
                     app, host.count_all = counter(each)
                     await stack.enter_async_context(app.run(node, serve=serve))
+                if settings.get("state"):
+                    host.first_records = len(node.state.shared)
                 self.serving[name] = host
                 await asyncio.Event().wait()
 
@@ -94,20 +96,20 @@ async def test_a_worker_behind_a_late_network_serves_only_with_its_pool(world):
 
 @story
 async def test_a_worker_that_has_waited_has_the_shared_records_when_it_serves(world):
-    site = Site(world)
+    site, count = Site(world), 3000  # so many that they take longer than the start of the app
     old = site.start("old", ["old"], state=True, apps=())
     await site.until_serves("old", within=1)
 
     async def write():
-        old.node.state.shared.update(dict.fromkeys(PAGES, b"on"))
+        old.node.state.shared.update(dict.fromkeys(map(str, range(count)), bytes(400)))
 
     await on(SimpleNamespace(host=old), write())
     world.partition([old], [new := site.start("new", ["old"], state=True)])
     await fault_lasts(20)
     world.heal()
+    world.network(delay=(0.05, 0.05))
     await site.until_serves("new", within=12)
-    assert new.node.state.ready
-    assert len(new.node.state.shared) == len(PAGES)
+    assert new.first_records == count
 
 
 @story

@@ -80,7 +80,7 @@ async def test_a_promise_that_has_ended_is_not_taken_over(world):
     worker, *_ = await Bank(world).pool.add(3)
     keeper = worker.app._features.running(Calls)._executor.keeper
     keeper._on_done(keeper.peers["w1"])
-    assert keeper._on_keep(keeper.peers["w2"], ["w1"])
+    assert keeper._on_keep(keeper.peers["w2"], ["w1"], False)
     assert keeper._promised == {"w2"}
 
 
@@ -151,6 +151,85 @@ async def test_a_deploy_that_removes_a_function_refuses_no_call_and_does_not_wai
         await asyncio.sleep(0.05)
     await asyncio.gather(*calls)
     assert stop.result() < 5
+
+
+def shop(*functions, store=None, has_cart=True):
+    """`checkout` waits, and then calls the first of these functions. Those whose names begin with
+    "cart" share the dict."""
+
+    def declare(app, worker):
+        worker.settings["store"] = store
+        worker.carts = carts = {}
+
+        async def put(user: int) -> None:
+            carts[user] = 1
+
+        def add_function(name):
+            async def other(user: int) -> None:
+                pass
+
+            other.__name__ = other.__qualname__ = name
+            return app.function(handover=carts if name.startswith("cart") else None)(other)
+
+        if has_cart:
+            worker.put = app.function(handover=carts)(put)
+        others = [*map(add_function, functions)]
+
+        @app.function(timeout=60)
+        async def checkout(seconds: float) -> None:
+            await asyncio.sleep(seconds)
+            await others[0].at_owner(0)
+
+        worker.checkout = checkout
+
+    return declare
+
+
+async def fill_carts(worker):
+    for user in range(40):
+        await on(worker, worker.put.at_owner(user))
+
+
+@pytest.mark.parametrize("old_workers", [1, 2])
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [(["mail"], []), (["mail"], ["send"]), (["cart_sum"], []), (["cart_sum"], ["cart_total"])],
+    ids=["removed", "renamed", "removed from the dict", "renamed in the dict"],
+)
+@gossip.sim.test(seeds=SEEDS)
+async def test_a_hung_call_holds_no_entries_when_a_deploy_takes_a_function_away(
+    world, old, new, old_workers
+):
+    pool = Pool(world, shop(*old))
+    leavers = await pool.add(old_workers)
+    await fill_carts(leavers[0])
+    [successor] = await pool.add(declare=shop(*new))
+    call = on(leavers[0], leavers[0].checkout.at(leavers[0].name, 50))
+    await asyncio.sleep(0.1)
+    stop = asyncio.ensure_future(pool.stop(*leavers))
+    await asyncio.sleep(4)
+    assert len(successor.carts) == 40
+    await asyncio.gather(stop, call, return_exceptions=True)
+
+
+@pytest.mark.parametrize(
+    ("case", "seconds"),
+    [("short", 2.5), ("store", 8), ("no entries", 8), ("other dict", 8), ("both stop", 8)],
+)
+@gossip.sim.test(seeds=SEEDS)
+async def test_work_keeps_a_function_that_others_lack_unless_entries_are_at_risk(
+    world, case, seconds
+):
+    store = "postgresql://db/shop" if case == "store" else None
+    pool = Pool(world, shop("send", store=store, has_cart=case != "other dict"))
+    [other] = await pool.add()
+    [leaver] = await pool.add(declare=shop("mail", store=store))
+    if case != "no entries":
+        await fill_carts(leaver)
+    leavers = [other, leaver] if case == "both stop" else [leaver]
+    calls = [on(each, each.checkout.at(each.name, seconds)) for each in leavers]
+    await seconds_to_stop(pool, *leavers, after=0.1)
+    await asyncio.gather(*calls)
 
 
 @pytest.mark.parametrize("is_routed", [False, True])

@@ -13,7 +13,7 @@ import pytest
 
 import gossip
 import gossip.blocking
-from gossip._admin.connect.manager import FILE_DENIAL
+from gossip._admin.connect.manager import FILE_ACTION
 from gossip._io.limits import RELOAD_SECONDS
 from gossip._runtime.diagnostics.lost_records import warn_if_lost
 from gossip._serf.tags import STATE, encode_tags
@@ -243,6 +243,6 @@ def test_a_member_that_was_no_old_worker_prevents_the_warning(caplog, seconds_ag
 def test_the_records_of_agents_cause_no_warning(caplog):
     names = "INTENTION", "CHANGED", "SIGNED", "BOOTSTRAPPED", "OVERRIDE"
     keys = [getattr(intention_store, name) for name in names]
-    keys += kv.KEY, external_nodes.EXTERNAL, UNFINISHED, FILE_DENIAL
+    keys += kv.KEY, external_nodes.EXTERNAL, UNFINISHED, FILE_ACTION
     warn_if_lost("web", "127.0.0.1", [], keys, age=60, workers=1)
     assert not caplog.records

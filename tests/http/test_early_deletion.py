@@ -2,6 +2,7 @@
 
 import pytest
 
+from gossip.catalog import kv
 from tests.support.http_client import ask, server
 from tests.support.waiting import until
 
@@ -39,3 +40,23 @@ async def test_it_stays_deleted_when_the_agents_meet(written, method, deleted, r
             return {(await ask(each.address, read)).body for each in (a, b)} == {nothing}
 
         await until(is_gone)
+
+
+@pytest.mark.parametrize("by_command", [False, True])
+async def test_deletions_of_missing_keys_cannot_fill_the_store(by_command, monkeypatch):
+    async with server("a") as a:
+        shared = a.services.node.state.shared
+
+        async def delete(key):
+            request = ("gossip/kv-delete", {"key": key}) if by_command else (f"kv/{key}",)
+            reply = await ask(a.address, *request, method="PUT" if by_command else "DELETE")
+            assert reply.status == 200
+
+        await ask(a.address, "kv/kept", b"1")
+        floor = shared.room - 1000
+        monkeypatch.setattr(kv, "TOMBSTONE_ROOM_MIN", floor)
+        for number in range(40):
+            await delete(f"missing-{number}")
+        assert floor - 500 < shared.room < floor
+        await delete("kept")
+        assert (await ask(a.address, "kv/kept")).status == 404

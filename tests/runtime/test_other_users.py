@@ -2,10 +2,10 @@
 
 import asyncio
 import errno
+import os
 import pwd
 import socket
 import subprocess
-import sys
 
 import pytest
 
@@ -129,6 +129,14 @@ async def test_a_peer_that_has_closed_may_leave_a_message_but_make_no_call(monke
 @pytest.mark.sockets(runs=1)
 async def test_the_command_of_the_upgrade_shows_the_user_of_a_node():
     command = block("docs/upgrading.md", "ss -Hulpn")
-    async with node("a"):
-        shown = await asyncio.to_thread(subprocess.check_output, command, shell=True, text=True)
-    assert any(each.startswith("root") and sys.orig_argv[0] in each for each in shown.splitlines())
+    with give(socket.socket(type=socket.SOCK_DGRAM), NOBODY) as other:  # not the process's user
+        other.bind(("127.0.0.1", 0))
+        async with node("a") as a:
+            shown = await asyncio.to_thread(subprocess.check_output, command, shell=True, text=True)
+            own, others = (
+                next(line for line in shown.splitlines() if f"{host}:{port} " in line)
+                for host, port in (a.address, other.getsockname())
+            )
+    assert f"pid={os.getpid()}," in own
+    assert "uid:" not in own
+    assert f"uid:{NOBODY} " in others

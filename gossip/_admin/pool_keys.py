@@ -7,18 +7,11 @@ import logging
 from collections.abc import Iterable, Iterator, Sequence
 
 import gossip
-from gossip import _internal
 from gossip.catalog.kv import KEY, check_entry, decode_entry
 from gossip.consensus import Group
 from gossip.consensus.errors import StepsRefused
+from gossip.consensus.first_keys import COPIED, COPYING, awaits_copy, is_unfilled
 from gossip.consensus.kv import KV, Step
-
-COPIED = "raft/keys-copied"
-"""A shared record that says that a group has had the keys. Without it, deleted keys would return
-after the loss of all Raft folders. It is also the name of the lead of the agent that copies."""
-
-COPYING = ".gossip-copies-keys"
-"""A key that the group has until the copy is complete, so that another agent can resume it."""
 
 CONCURRENT_WRITES = 32
 RETRY_SECONDS = 1.0
@@ -47,20 +40,15 @@ async def copy_keys(records: Iterable[gossip.Record], keys: KV, guard: Sequence[
     return sum(await asyncio.gather(*(copy_some() for _ in range(CONCURRENT_WRITES))))
 
 
-def awaits_copy(shared: gossip.Shared) -> bool:
-    """Whether the pool has keys that no group is known to have had."""
-    return COPIED not in shared and _internal.has_prefix(shared, KEY)
-
-
 async def fill_new_group(shared: gossip.Shared, group: Group, keys: KV) -> None:
     """Returns when the group has had the pool's keys. Copies them if it has never had any key."""
     reason = ""
     while awaits_copy(shared):
         try:
             # The first read needs no leader, so that a group in use serves `stale` reads at once.
-            if await _is_unfilled(keys, stale=True):
+            if await is_unfilled(keys, stale=True):
                 async with group.lead(COPIED):
-                    if await _is_unfilled(keys):
+                    if await is_unfilled(keys):
                         await _fill(shared, keys)
             break
         except gossip.GossipError as error:
@@ -72,13 +60,6 @@ async def fill_new_group(shared: gossip.Shared, group: Group, keys: KV) -> None:
             shared[COPIED] = b""
         except (gossip.NoRoomError, gossip.ClockError) as error:
             _log.warning("if all Raft folders are lost, the pool's old keys will return: %s", error)
-
-
-async def _is_unfilled(keys: KV, *, stale: bool = False) -> bool:
-    """A missing key has the index of the last change to any key, which is 1 in a new group. To be
-    empty is not enough, since a group's keys may have been deleted."""
-    rows, index = await keys.read(COPYING, stale=stale)
-    return bool(rows) or index == 1
 
 
 async def _fill(shared: gossip.Shared, keys: KV) -> None:

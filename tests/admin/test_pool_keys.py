@@ -8,10 +8,12 @@ import pytest
 
 import gossip
 import gossip.sim
-from gossip._admin.pool_keys import COPIED, COPYING, fill_new_group
+from gossip._admin.pool_keys import fill_new_group
 from gossip.catalog import KV
-from gossip.consensus import kv
+from gossip.catalog.kv import GROUP_TAG
+from gossip.consensus import Group, kv
 from gossip.consensus.errors import StepsRefused
+from gossip.consensus.first_keys import COPIED, COPYING
 
 GROUP = SimpleNamespace(lead=lambda name: nullcontext())
 KEYS = {f"key/{number}": b"1" for number in range(100)}
@@ -66,3 +68,37 @@ async def test_no_request_for_keys_passes_during_the_copy(world):
     for request in *requests, anext(keys.backup()):
         with pytest.raises(gossip.TimeoutExpired, match="does not have the pool's keys yet"):
             await request
+
+
+def group_of(node, keys, monkeypatch):
+    """A program's group. Its engine answers each call with the number of `keys`."""
+
+    async def call(self, op, body, timeout):
+        row = {"key": "", "value": "", "version": len(keys.values)}
+        return [row] if op == "list" else row
+
+    monkeypatch.setattr("gossip.consensus.engine_requests.Requests.call", call)
+    monkeypatch.setattr(kv.KV, "read", lambda _, key, stale: keys.read(key, stale))
+    return Group(node, directory="unused", tag=GROUP_TAG, voter=False)
+
+
+@gossip.sim.test(seeds=1)
+async def test_the_map_of_a_program_waits_for_the_copy(world, monkeypatch):
+    async with gossip.Node("a", state=True) as node:
+        KV(node).update(KEYS)
+        map = group_of(node, keys := Keys(), monkeypatch).map
+        calls = map.get("a"), map.list(), map.set("a", b""), anext(map.watch("a"))
+        results = asyncio.gather(*calls)
+        with pytest.raises(gossip.TimeoutExpired, match="--from-pool"):
+            await map.delete("a", timeout=1)
+        await fill_new_group(node.state.shared, GROUP, keys)
+        got, [listed], version, watched = await results
+        assert {got.version, listed.version, version, watched.version} == {len(KEYS)}
+
+
+@pytest.mark.parametrize(("old", "index"), [({}, 1), (KEYS, 9)])
+@gossip.sim.test(seeds=1)
+async def test_the_map_does_not_wait_if_no_copy_will_come(world, monkeypatch, old, index):
+    async with gossip.Node("a", state=True) as node:
+        KV(node).update(old)
+        assert await group_of(node, Keys(index), monkeypatch).map.get("a", timeout=1) is None

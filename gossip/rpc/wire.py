@@ -256,11 +256,13 @@ class Session:
     write, or a request to execute. If the agent has no key, every client is trusted.
 
     refusal: if set, the error for every command except the handshake.
+    has_refused: a command has got that error.
     closed: the connection must be closed. key_rejected: the last `next` refused a wrong key.
     """
 
     auth_key: str = ""
     refusal: str = ""
+    has_refused: bool = False
     trusted: bool = False
     closed: bool = False
     key_rejected: bool = False
@@ -309,6 +311,7 @@ class Session:
             self.closed = True
             return HANDSHAKE_REQUIRED
         if self.refusal and command != "handshake":
+            self.has_refused = True
             return self.refusal
         if not self.trusted and command not in ("handshake", "auth"):
             return AUTH_REQUIRED

@@ -2,6 +2,7 @@
 
 import asyncio
 import pwd
+import socket
 from functools import partial
 
 import pytest
@@ -35,6 +36,15 @@ async def test_another_user_needs_the_key(monkeypatch, caplog):
         assert [each.code for each in a.problems()] == ["user"]
         server.replace_key("key")
         assert (await members(server, "key"), a.problems()) == (1, ())
+
+
+@needs_root
+async def test_a_probe_of_the_port_is_no_problem(caplog):
+    async with serf_node("a") as a, Server(a, "127.0.0.1:0") as server:
+        socket.create_connection(server.address).close()  # so it has no user at the accept
+        with connection_of(NOBODY, server.address):
+            assert await members(server) == 1
+        assert (a.problems(), "may not send" in caplog.text) == ((), False)
 
 
 async def test_a_removed_key_stops_commands_until_there_is_one_again():

@@ -70,7 +70,7 @@ async def test_they_wait_for_a_service_that_is_blocked_but_not_for_one_that_is_g
         assert MAINTENANCE not in statuses(a)
 
 
-async def test_a_check_that_cannot_come_back_is_critical_unless_another_has_its_id(agent, caplog):
+async def test_a_check_that_cannot_come_back_is_critical_or_gets_another_id(agent, caplog):
     with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as process:
         async with agent(WEB) as a:
             for check in TTL(3600, id="own"), TTL(3600, id="of-db"), PID(process.pid, id="pid"):
@@ -80,9 +80,12 @@ async def test_a_check_that_cannot_come_back_is_critical_unless_another_has_its_
             process.communicate()
             await a.reload(with_check("db", "of-db"), with_check("web", "own"))
             passing = dict.fromkeys(("own", "of-db"), "passing")
-            assert statuses(a) == passing | {"taken": "critical", "pid": "critical"}
-            assert a.catalog.own_checks["pid"].service_id == "web"
-    assert "check of-db is left out" in caplog.text
+            critical = dict.fromkeys(("taken", "pid", "of-db:web"), "critical")
+            assert statuses(a) == passing | critical
+            assert {a.catalog.own_checks[id].service_id for id in ("pid", "of-db:web")} == {"web"}
+        async with agent(with_check("db", "of-db"), WEB) as a:
+            assert statuses(a)["of-db:web"] == "critical"
+    assert "check of-db now has the id of-db:web" in caplog.text
 
 
 async def test_maintenance_begins_on_a_full_disk(agent, monkeypatch, caplog):

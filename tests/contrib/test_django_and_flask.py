@@ -519,6 +519,48 @@ def test_gunicorns_master_is_no_member_and_outlives_a_replacement_that_cannot_st
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("scope", ["", "shop"])
+def test_a_service_in_django_does_not_start_with_the_default_prefix(run, tmp_path, scope):
+    need("gunicorn")
+    (tmp_path / "urls.py").write_text("urlpatterns = []")
+    (tmp_path / "project.py").write_text(DJANGO)
+    first = f"import os; os.environ.update(GOSSIP_SERVICE='shop', GOSSIP_TOPIC_SCOPE={scope!r})"
+    server = """
+        import signal, sys
+        from django.core.wsgi import get_wsgi_application
+        from gunicorn.app.base import BaseApplication
+
+        def post_fork(server, worker):
+            def run():
+                print("it serves")
+                os.kill(worker.ppid, signal.SIGTERM)
+
+            worker.run = run
+
+        class Server(BaseApplication):
+            def load_config(self):
+                self.cfg.set("bind", "127.0.0.1:0"), self.cfg.set("post_fork", post_fork)
+                self.cfg.set("errorlog", "log")
+                if "control_socket_disable" in self.cfg.settings:
+                    self.cfg.set("control_socket_disable", True)
+
+            def load(self):
+                import project
+                return get_wsgi_application()
+
+        sys.stdout = sys.stderr = open("log", "a", buffering=1)
+        master = os.getpid()
+        try:
+            Server().run()
+        except SystemExit:
+            if os.getpid() != master:
+                raise
+    """
+    run(first, server)
+    log = (tmp_path / "log").read_text()
+    assert ("it serves" in log, '"prefix": "asgi"' in log) == (bool(scope), not scope), log
+
+
 def test_a_child_of_multiprocessing_leaves(run):
     program = """
         import multiprocessing

@@ -75,6 +75,20 @@ async def test_a_registered_service_cannot_begin_to_use_a_default_name(world, us
                 use(node)
 
 
+@pytest.mark.parametrize("use", REMEDIES)
+@gossip.sim.test(seeds=1)
+async def test_a_program_that_registers_by_itself_is_refused_in_either_order(world, use):
+    async with gossip.Node("a", topics=True, state=True) as node, Services(node) as services:
+        _adapter = use(node)
+        with pytest.raises(gossip.ConfigError, match=REMEDIES[use]):
+            await services.register("shop", port=80)
+        assert not services.own
+        async with gossip.Node("b", topics=True, state=True) as other, Services(other) as others:
+            await others.register("shop", port=80)
+            with pytest.raises(gossip.ConfigError, match=REMEDIES[use]):
+                use(other)
+
+
 @gossip.sim.test(seeds=1)
 async def test_a_service_may_write_the_default_names(world):
     async with shop() as (node, register):

@@ -51,6 +51,7 @@ async def test_the_response_the_log_and_the_doctor_name_the_user_and_the_setting
         for _ in range(20):
             reply = await a.ask("kv/color", b"red", user=NOBODY)
             assert (reply.status, remedy in reply.text) == (403, True)
+            assert "GOSSIP_HTTP_USERS" in reply.text  # with it, the setting has no effect
         assert caplog.text.count(remedy) == 1
         [finding] = await findings(a)
         assert (NAME in str(finding), "http_users" in str(finding)) == (True, True)

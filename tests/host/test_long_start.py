@@ -56,6 +56,13 @@ from wsgi import app, node
 node.get()
 threading.Event().wait(6)
 """,
+    "in_request": """
+def app(environment, respond):
+    import gossip.blocking
+    with gossip.blocking.Node():
+        respond("200 OK", [])
+    return []
+""",
     "script": """
 import signal
 signal.signal(signal.SIGTERM, lambda *_: None)
@@ -136,6 +143,16 @@ async def test_the_wait_does_not_start_gunicorns_timeout_for_a_slow_import(tmp_p
     async with waiting(tmp_path, "gunicorn --timeout 3 --bind fd://FD slow:app", 1) as server:
         (tmp_path / "dns").touch()
         assert server.client.recv(4) == b"HTTP"
+        assert server.log().count("Booting worker") == 1, server.log()
+
+
+@pytest.mark.slow
+async def test_a_worker_that_waits_in_its_first_request_outlasts_gunicorns_timeout(tmp_path):
+    command = f"gunicorn --preload --timeout {TIMEOUT} --bind fd://FD in_request:app"
+    async with waiting(tmp_path, command, 1) as server:
+        await fault_lasts(TIMEOUT + 3)
+        (tmp_path / "dns").touch()
+        assert server.client.recv(12) == b"HTTP/1.0 200"
         assert server.log().count("Booting worker") == 1, server.log()
 
 

@@ -164,7 +164,7 @@ async def test_only_a_name_with_a_dot_waits_as_long_as_the_name_server_fails(
 async def test_the_first_worker_starts_after_one_wait_for_all_its_apps(world, seeds):
     site = Site(world)
     site.start("new", seeds, apps=("shop", "site"))
-    assert await site.until_serves("new", within=70) >= 45
+    assert await site.until_serves("new", within=57) >= 45  # Hypercorn allows a start 60 s
     assert await site.counts_at("new") == {1}
 
 

@@ -128,6 +128,14 @@ async def test_a_timeout_names_the_member_and_the_request(world):
         await node.request("web-0", b"k 5", name="cache", timeout=2)
 
 
+@gossip.sim.test(seeds=1)
+async def test_a_refused_connection_names_the_remedy(world):
+    node, called, _ = await two(world)
+    world.kill(called)
+    with pytest.raises(gossip.RequestError, match=r"was not sent.*open its TCP port"):
+        await node.request("web-0", b"first 0")
+
+
 @each_connection
 @pytest.mark.parametrize("end", ["crash", "kill"])
 @gossip.sim.test(seeds=1)

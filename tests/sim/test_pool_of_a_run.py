@@ -41,6 +41,19 @@ async def test_simulated(world):
 def test_afterwards():
     assert gossip.Node().config.label.startswith("test-")
 """
+PREPARED = """
+import gossip.blocking
+
+def test_rows(monkeypatch, caplog):
+    def read():
+        with gossip.blocking.Node(label="saved", store="./saved", state=True) as node:
+            return node.state.shared.get("mode")
+
+    assert read() is None
+    assert "set GOSSIP_LABEL to it in the test" in caplog.text
+    monkeypatch.setenv("GOSSIP_LABEL", "saved")
+    assert read() == b"on"
+"""
 UNITTEST = """
 import unittest, test_manual
 
@@ -83,6 +96,15 @@ def test_a_run_and_its_children_have_a_pool_of_their_own(server, tmp_path):
     assert "members: 1 label: test-" in output
     assert HEADER in output
     assert len(server.members()) == 1
+
+
+@pytest.mark.slow
+def test_a_test_is_told_how_to_open_the_rows_of_a_prepared_store(server, tmp_path, monkeypatch):
+    monkeypatch.setenv("GOSSIP_LABEL", "saved")
+    with gossip.blocking.Node(store=str(tmp_path / "saved"), state=True) as node:
+        node.state.shared["mode"] = b"on"
+    (tmp_path / "test_prepared.py").write_text(PREPARED)
+    run(tmp_path, "test_prepared.py")
 
 
 @pytest.mark.slow

@@ -29,7 +29,7 @@ app.conf.broker_transport_options = {
     "control_folder": str(control),
 }
 
-app.conf.worker_proc_alive_timeout = 30.0  # for the signal's handlers; seeds may take their time
+app.conf.worker_proc_alive_timeout = 90.0  # for the signal's handlers; an app waits for its seeds
 
 node: gossip.blocking.Node
 

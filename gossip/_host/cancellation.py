@@ -12,7 +12,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 
-from gossip._host.signals import SecondSignal
+from gossip._host.signals import SecondSignal, Terminated
 from gossip._io.tasks import start_in_this_context
 
 _log = logging.getLogger("gossip")
@@ -50,8 +50,8 @@ def wait_to_end(wait: Callable[[], None], cause: BaseException | None) -> None:
     second_signal = SecondSignal(is_interrupted=is_interrupted, is_blocking=True)
     try:
         wait()
-    except _INTERRUPTIONS:
-        if not second_signal.ends_stop():
+    except _INTERRUPTIONS as interruption:
+        if isinstance(interruption, Terminated) or not second_signal.ends_stop():
             wait()
         raise
 

@@ -21,6 +21,7 @@ from typing import Any
 
 from gossip._host.hooks import ASGI_SERVERS
 from gossip._host.signals import SIGNALS, OwnHandler, own_handler
+from gossip._native import signals
 from gossip.errors import StateError
 
 
@@ -82,6 +83,7 @@ class ShutdownSignals(OwnHandler, ABC):
             os.kill(os.getpid(), number)
             return
         self.received += 1
+        signals.note_stop_request()
         previous = self._previous[number]
         outer = own_handler(previous)
         # The handler of a parent process's block would send the signal again, without end.

@@ -136,6 +136,31 @@ def test_an_ignored_sighup_and_the_signal_of_a_child_do_not_end_the_program(pair
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(
+    ("program", "first"),
+    [
+        ("end of session", "SIGHUP"),
+        ("end of session", "SIGTERM"),
+        ("end of session with handle_signals", "SIGTERM"),
+    ],
+)
+def test_a_sighup_becomes_no_second_sigterm(pair, program, first):
+    old = pair.start(program, has_entries=False, FIRST=first)
+    assert (old.wait(SECONDS_MAX), old.stdout.read()) == (0, "1\n")
+
+
+@pytest.mark.slow
+def test_a_sigterm_does_not_cut_the_stop_of_a_program_that_exits_already(pair):
+    old = pair.start("slow stop")
+    old.stdin.write("\n")
+    old.stdin.flush()
+    assert old.stdout.readline() == "stopping\n"
+    old.terminate()
+    assert old.wait(SECONDS_MAX) == -signal.SIGTERM
+    pair.assert_has_left()
+
+
+@pytest.mark.slow
 def test_a_child_of_multiprocessing_hands_over_at_terminate(pair):
     parent = pair.start("child of multiprocessing")
     assert parent.communicate("\n", SECONDS_MAX)[0] == f"{-signal.SIGTERM}\n"

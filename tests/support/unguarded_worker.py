@@ -174,6 +174,45 @@ def in_earlier_handler():
         idle()
 
 
+def in_end_of_session():
+    """A closing terminal sends SIGHUP twice. systemd may send one right after its SIGTERM."""
+    received = []
+    signal.signal(signal.SIGTERM, lambda *_: received.append(1))
+    with serving():
+        say("ready")
+        signal.raise_signal(signal.Signals[os.environ["FIRST"]])
+        signal.raise_signal(signal.SIGHUP)
+    say(len(received))
+
+
+def in_end_of_session_with_handle_signals():
+    with serving(handle_signals=True):
+        handler = signal.getsignal(signal.SIGTERM).__self__
+        try:
+            say("ready")
+            signal.raise_signal(signal.SIGTERM)
+        finally:
+            signal.raise_signal(signal.SIGHUP)
+    say(handler.received)
+
+
+def in_slow_stop():
+    site = declare(gossip.blocking)[0]
+
+    @site.task()
+    async def feed() -> None:
+        try:
+            say("ready")
+            await asyncio.Event().wait()
+        finally:
+            say("stopping")
+            await asyncio.sleep(1)  # a clean-up, which the handover follows
+
+    with node_of(gossip.blocking) as node, site.run(node):
+        sys.stdin.readline()
+        sys.exit()
+
+
 def in_nohup():
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     with serving():

@@ -98,11 +98,11 @@ def test_node_meta_neither_replaces_saved_tags_nor_takes_their_space(load, tmp_p
     saved = {"zone": "saved", "note": "n" * 200}
     file = tmp_path_factory.mktemp("data") / "tags"
     file.write_text(json.dumps(saved))
-    meta = {"zone": "meta", "rack": "7", "long": "x" * 300}
+    meta = {"zone": "meta", "rack": "7"}
     settings = load({"tags_file": str(file)}, a_json=json.dumps({"node_meta": meta}))
     assert with_saved_tags(settings.node_config(), file).tags == {**saved, "rack": "7"}
-    [text] = settings.warnings
-    assert text.endswith("ignored: long")
+    with pytest.raises(ConfigError, match="do not fit: long"):
+        load({"tags_file": str(file)}, a_json=json.dumps({"node_meta": {"long": "x" * 300}}))
 
 
 @pytest.mark.parametrize("text", ["", "null", "[1]", '{"a": 1}'])
@@ -120,22 +120,19 @@ def test_node_meta_that_cannot_be_a_tag_is_refused(load, pair):
 
 
 def test_node_meta_that_does_not_fit_is_named(load):
-    settings = load(a_json=json.dumps({"node_meta": {"a": "\ud800", "rack": "1"}}))
-    assert settings.node_config().tags == {"rack": "1"}
-    assert (settings.warnings[0].endswith("ignored: a"), settings.is_impaired) == (True, True)
+    with pytest.raises(ConfigError, match=r"line 1: node_meta: .* do not fit: a$"):
+        load(a_json=json.dumps({"node_meta": {"a": "\ud800", "rack": "1"}}))
 
 
-def test_long_node_meta_leaves_room_for_the_tag_of_raft(load):
-    meta = {f"key{number:02}": "x" * 10 for number in range(64)}
-    settings = load(a_json=json.dumps({"node_meta": meta}))
-    tags = settings.node_config().tags
+def test_the_longest_node_meta_leaves_room_for_the_tag_of_raft(load):
+    meta = {f"key{number:02}": "x" * 10 for number in range(24)}
+    with pytest.raises(ConfigError, match=r"do not fit: key23$"):
+        load(a_json=json.dumps({"node_meta": meta}))
+    del meta["key23"]
+    tags = load(a_json=json.dumps({"node_meta": meta})).node_config().tags
     assert encode_tags({**tags, **STATE, GROUP_TAG: tag_of(65535, "f" * 16, "f" * 16)})
-    [text] = settings.warnings
-    assert text.endswith(", ".join(key for key in meta if key not in tags))
-    assert len(tags) >= 20
 
 
-def test_a_toml_file_is_told_our_names(load):
+def test_the_blocks_work_in_a_toml_file_too(load):
     settings = load(a_toml='[node_meta]\nrack = "1"\n[dns_config]\nonly_passing = true')
-    assert ["give tags" in each or "give dns_" in each for each in settings.warnings] == [True] * 2
-    assert not settings.node_config().tags
+    assert (settings.node_config().tags, settings.agent.dns_only_passing) == ({"rack": "1"}, True)

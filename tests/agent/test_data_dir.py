@@ -42,6 +42,20 @@ def test_an_agent_that_is_asked_for_state_needs_it(load, asking):
         assert not load(SERVER | asking | choice).lacks_data_dir
 
 
+@pytest.mark.parametrize("server", ["http", "wan"])
+def test_a_server_beyond_loopback_needs_it_although_the_gossip_is_on_loopback(load, server):
+    with pytest.raises(gossip.ConfigError, match="--data-dir FOLDER, or --data-dir off"):
+        load({server: "0.0.0.0:8500"})
+    with pytest.raises(gossip.ConfigError, match="--data-dir"):
+        load({}, **{f"GOSSIP_{server.upper()}": "192.0.2.1"})
+    for address in "127.0.0.2:8500", "[::1]:8500", "127.0.0.1":
+        assert not load({server: address}).lacks_data_dir
+
+
+def test_serfs_rpc_beyond_loopback_starts_without_it_and_stores_nothing(load):
+    assert load({"rpc_addr": "0.0.0.0:7373", "rpc_auth": "x" * 16}).lacks_data_dir
+
+
 def test_off_names_no_folder(load):
     settings = load(SERVER | ASKING[0], GOSSIP_DATA_DIR="off")
     assert (settings.agent.data_dir, settings.node_config().state_path) == (None, None)

@@ -238,7 +238,6 @@ def test_files_can_be_checked_without_an_agent(tmp_path: Path) -> None:
 def test_what_stops_the_agent_is_a_fault_also_without_it(tmp_path: Path) -> None:
     """And nothing is written."""
     given = {"data_dir": str(tmp_path / "data"), "enable_script_checks": True}
-    assert settings(tmp_path, a_json=json.dumps(given)).agent.http is None
     (tmp_path / "a.json").write_text(json.dumps({**given, "http": "127.0.0.1:8500"}))
     found = CliRunner().invoke(main, ["validate", str(tmp_path)])
     assert (found.exit_code, "give --http-token-file" in found.output) == (2, True)

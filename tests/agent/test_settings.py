@@ -437,9 +437,7 @@ def test_the_log_does_not_rewrite_a_name_that_is_also_a_setting() -> None:
 
 
 def test_warnings_about_settings_name_their_flags() -> None:
-    flags = {"key_file": "gossip.key", "enable_script_checks": "true"}
-    http, commands = load_settings(flags, environment={}).warnings
-    assert http.endswith("give --http-token-file")
+    [commands] = load_settings({"key_file": "gossip.key"}, environment={}).warnings
     assert commands.endswith("give --rpc-auth-file")
 
 

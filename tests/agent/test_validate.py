@@ -11,8 +11,6 @@ from gossip.agent.config.merge_sources import load_settings
 from gossip.cli.main import main
 
 NO_FAULT = "The files have no fault."
-UPSTREAM = {"destination_name": "db", "datacenter": "dc2", "local_bind_port": 9191}
-SIDECAR = {"sidecar_service": {"proxy": {"upstreams": [UPSTREAM]}}}
 
 
 @pytest.fixture
@@ -30,14 +28,6 @@ def validate(tmp_path):
     [
         ({"retry_join": ["192.0.2.1"]}, "cannot join other machines"),
         ({"retry_join": ["consul.example"], "bind_addr": "127.0.0.1"}, "cannot join"),
-        ({"enable_script_checks": True}, "HTTP is not served"),
-        ({"domain": "corp.example."}, "will refuse names under .corp.example"),
-        ({"alt_domain": "dc"}, "will refuse names under .dc"),
-        ({"ports": {"http": -1, "https": 8501}}, "neither HTTP nor HTTPS"),
-        (
-            {"service": {"name": "web", "port": 80, "connect": SIDECAR}},
-            "open no port: run `gossip connect web --upstream db.dc2:9191`",
-        ),
     ],
 )
 def test_a_file_that_cannot_do_its_job_is_not_called_faultless(validate, given, said) -> None:

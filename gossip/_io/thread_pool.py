@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+from _thread import LockType
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -25,28 +26,50 @@ class _Workers:
     """The worker threads of one process, and their queue of calls."""
 
     def __init__(self) -> None:
-        self.lock = gevent_compat.original("_thread", "allocate_lock")()
+        self.lock = _new_lock()
         self.waiting: deque[Callable[[], None]] = deque()
+        self.idle: list[LockType] = []  # release one to wake its thread
         self.size = 0
 
-    def work(self) -> None:
-        """Worker thread: runs queued calls, and exits when the queue is empty."""
+    def work(self, idle_seconds: float) -> None:
+        """Worker thread: runs queued calls, and exits when none has come for `idle_seconds`."""
+        wake = _new_lock()
+        wake.acquire()
+        while True:
+            self._run_all(wake)
+            if not wake.acquire(timeout=idle_seconds):
+                with self.lock:
+                    if not wake.acquire(blocking=False):  # or a call has come just now
+                        self.idle.remove(wake)
+                        self.size -= 1
+                        return
+
+    def _run_all(self, wake: LockType) -> None:
         while True:
             with self.lock:
                 if not self.waiting:
-                    self.size -= 1
+                    self.idle.append(wake)
                     return
                 call = self.waiting.popleft()
             call()
+
+
+def _new_lock() -> LockType:
+    lock: LockType = gevent_compat.original("_thread", "allocate_lock")()
+    return lock
 
 
 class DaemonThreadPool:
     """Runs calls on at most `max_threads` threads; further calls are queued.
 
     skip_cancelled: do not run a call whose future was cancelled while it was queued.
+    idle_seconds: how long a thread waits for another call.
     """
 
-    def __init__(self, name: str, max_threads: int, *, skip_cancelled: bool = False) -> None:
+    def __init__(
+        self, name: str, max_threads: int, *, skip_cancelled: bool = False, idle_seconds: float = 0
+    ) -> None:
+        self._idle_seconds = idle_seconds
         self._name = name
         self._max_threads = max_threads
         self._skip_cancelled = skip_cancelled
@@ -67,8 +90,10 @@ class DaemonThreadPool:
 
         workers = self._workers.setdefault(os.getpid(), _Workers())
         with workers.lock:
-            if workers.size < self._max_threads:
-                thread = gevent_compat.real_thread(self._name, workers.work)
+            if workers.idle:
+                workers.idle.pop().release()
+            elif workers.size < self._max_threads:
+                thread = gevent_compat.real_thread(self._name, workers.work, self._idle_seconds)
                 try:
                     thread.start()
                 except RuntimeError as error:

@@ -66,6 +66,24 @@ async def test_calls_beyond_the_bound_wait_and_are_not_made_when_nobody_wants_th
     assert sorted(made) == ["a", "b", "d"]
 
 
+async def test_a_series_of_calls_shares_a_thread_that_waits_for_them():
+    loop, pool = asyncio.get_running_loop(), DaemonThreadPool("waits", 1, idle_seconds=1)
+    used = set()
+    async with asyncio.timeout(SECONDS_MAX):
+        for _ in range(20):
+            used.add(await pool.run(loop, threading.current_thread))
+    assert len(used) == 1
+
+
+async def test_no_call_is_lost_to_a_thread_that_is_about_to_end():
+    loop, pool = asyncio.get_running_loop(), DaemonThreadPool("ends", 1, idle_seconds=0.00005)
+    async with asyncio.timeout(SECONDS_MAX):
+        for _ in range(300):
+            thread = await pool.run(loop, threading.current_thread)
+    thread.join(SECONDS_MAX)
+    assert not thread.is_alive()
+
+
 @pytest.mark.parametrize(
     ("raised", "seen"),
     [(SystemExit, SystemExit), (GeneratorExit, GeneratorExit), (StopIteration, RuntimeError)],

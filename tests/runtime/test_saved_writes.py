@@ -43,6 +43,37 @@ async def test_spread_saves_a_record_and_the_new_stamp_of_an_equal_one(path):
         assert saved(path)[b"key"][1] > stamp
 
 
+async def test_a_repeated_deletion_wins_after_a_restart_against_a_write_before_it(path):
+    async with node("b") as b:
+        async with node("a", state_path=path) as a:
+            _internal.delete_record(a.state.shared, "key")
+            await a.state.spread()
+            first = saved(path)[b"key"][1]
+            await until(lambda: time.time() * 1000 > int.from_bytes(first[:6], "big") + 5)
+            await write(b, "key")  # which does not reach a
+            written = time.time()
+            await until(lambda: time.time() > written + 0.005)
+            _internal.delete_record(a.state.shared, "key")
+            await a.state.spread()
+        await write(b, "other")
+        async with node("a", b, state_path=path) as a:
+            assert list(a.state.shared) == ["other"]
+
+
+async def test_a_write_in_the_same_second_adds_one_page_to_the_log(path):
+    def write_row(number, now, synced=True):
+        before = log.stat().st_size if log.exists() else 0
+        file.write([(b"", b"key", b"%d" % number, False, 0, b"stamp")], now, 1, synced)
+        return (log.stat().st_size - before) // 4096
+
+    log = path.with_name("shared.db-wal")
+    with closing(Database(path)) as file:
+        write_row(0, 100)
+        assert [write_row(1, 100), write_row(2, 101), write_row(3, 101)] == [1, 3, 1]
+        write_row(4, 101, synced=False)
+        assert not file.read(101).synced
+
+
 async def test_spread_raises_until_the_file_can_be_written_and_still_sends(path, monkeypatch):
     def fail(*_):
         raise sqlite3.OperationalError("database or disk is full")

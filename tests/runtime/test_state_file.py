@@ -215,7 +215,7 @@ async def test_a_damaged_file_stops_a_sole_node_and_is_written_again_beside_othe
     with socket.create_server(("127.0.0.1", 0)) as free:
         own = f"127.0.0.1:{free.getsockname()[1]}"
     for alone in {}, {"bind": own, "seeds": [own]}:
-        with pytest.raises(gossip.ConfigError, match="no other member has its records"):
+        with pytest.raises(gossip.ConfigError, match="knows no member that has its records"):
             await serf_node("a", state=True, state_path=path, **alone).start()
         assert path.read_bytes() == damaged
     async with serf_node("b", state=True) as b:

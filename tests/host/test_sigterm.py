@@ -40,7 +40,8 @@ class Pair:
 
     def start(self, program, *prefix, has_entries=True, **variables):
         command = *prefix, sys.executable, "-P", unguarded_worker.__file__, program
-        environment = os.environ | {"PYTHONPATH": str(Path(gossip.__file__).parents[1])} | variables
+        roots = Path(gossip.__file__).parents[1], Path(__file__).parents[2]
+        environment = os.environ | {"PYTHONPATH": os.pathsep.join(map(str, roots))} | variables
         running = processes.running(
             *command,
             str(self._node.address),

@@ -26,6 +26,7 @@ from functools import partial
 import gossip
 import gossip.blocking
 from gossip._io import limits
+from tests.support.waiting import fault_lasts
 
 
 def declare(api):
@@ -206,7 +207,7 @@ def in_slow_stop():
             await asyncio.Event().wait()
         finally:
             say("stopping")
-            await asyncio.sleep(1)  # a clean-up, which the handover follows
+            await fault_lasts(1)  # a slow clean-up, which the handover follows
 
     with node_of(gossip.blocking) as node, site.run(node):
         sys.stdin.readline()

@@ -173,3 +173,15 @@ def test_yaml_can_dump_the_stats_of_a_node_with_the_default_storage():
         stats = node.stats()
     assert "limits" in yaml.safe_load(yaml.safe_dump(stats.apps))
     assert "limits" in yaml.safe_load(yaml.safe_dump(stats.as_dict()))["apps"]
+
+
+@pytest.mark.parametrize(("variable", "seconds"), [("", 0), ("0.1", 0.1)])
+def test_a_hit_does_not_wait_for_seeds_that_fail(monkeypatch, variable, seconds):
+    def failing_seeds():
+        raise OSError
+
+    monkeypatch.setenv("GOSSIP_SEED_WAIT", variable)
+    storage = storage_from_string("gossip://", seeds=[failing_seeds])
+    [app] = gossip.contrib.limits._apps.values()
+    assert app.runner.lazy.config().seed_wait == seconds
+    assert limits.strategies.FixedWindowRateLimiter(storage).hit(THREE, "ada")

@@ -28,7 +28,9 @@ async def catalog_agent(folder, *services, checks=()):
         context = Context(own, config=given.agent, definitions=given.definitions)
         component = CatalogComponent(context)
         async with component.running():
-            yield SimpleNamespace(catalog=context.catalog, reload=reload)
+            yield SimpleNamespace(
+                catalog=context.catalog, reload=reload, flush=context.save_registrations
+            )
 
 
 def statuses(agent):

@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 
+from gossip._io import files
 from gossip.catalog import PID, TTL, Health
 from tests.agent.catalog_agent import catalog_agent, statuses
 from tests.support.catalog_nodes import no_room
@@ -90,7 +91,7 @@ async def test_a_check_that_cannot_come_back_is_critical_or_gets_another_id(agen
 
 async def test_maintenance_begins_on_a_full_disk(agent, monkeypatch, caplog):
     async with agent(WEB) as a:
-        monkeypatch.setattr(json, "dump", lambda *_: no_room())
+        monkeypatch.setattr(files, "write_all", no_room)
         await a.catalog.maintain("web")
         assert MAINTENANCE in statuses(a)
     [error] = [each.message for each in caplog.records if each.levelno == logging.ERROR]

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import json
 
 import pytest
 from prometheus_client import CollectorRegistry
 
 import gossip
+from gossip._io import files
 from gossip.agent.component import Context
 from gossip.agent.component_list import INNER_COMPONENTS, build, running
 from gossip.agent.components import metrics_collector
@@ -61,12 +61,14 @@ async def test_services_checks_keys_and_files_have_metrics(tmp_path, monkeypatch
         assert [found[f"gossip_raft_{name}"] for name in names] == [5, 1, 1]
 
         with monkeypatch.context() as patched:
-            patched.setattr(json, "dump", no_room)
-            with pytest.raises(gossip.StateError, match="No space left"):
-                await services.register("new")
+            patched.setattr(files, "write_all", no_room)
+            await services.register("new")
+            with pytest.raises(gossip.StateError, match="cannot be written"):
+                await context.registrations.flush()
             assert read(registry)["gossip_agent_write_successful"] == 0
-        assert context.registrations is not None
-        context.registrations.touch()  # as it does every second
+        await services.deregister("new")
+        await context.registrations.flush()  # as it does every second
+        await context.registrations.touch()
         assert read(registry)["gossip_agent_write_successful"] == 1
 
         monkeypatch.setattr(metrics_collector, "SERVICES_MAX", 1)

@@ -81,6 +81,7 @@ async def test_a_long_downtime_or_a_clock_step_restores_nothing(agent, folder, s
 async def test_the_time_since_the_last_change_is_no_downtime(agent, folder):
     async with agent(WEB) as a:
         a.catalog.report("c")
+        await a.flush()
         os.utime(folder, (0, 0))
         await until(lambda: folder.stat().st_mtime)
     assert await status_at_start(agent) == "passing"

@@ -79,6 +79,7 @@ async def test_restarts_do_not_extend_the_ttl_of_a_check_without_reports(agent, 
 async def test_a_report_or_a_registration_lets_the_next_restart_begin_afresh(agent, folder):
     await pass_all_and_stop(agent)
     async with agent(WEB) as a:
+        await a.flush()
         backdate(markers(folder), OVERDUE)
         a.catalog.report("file")
         a.catalog.report("added", "warning")

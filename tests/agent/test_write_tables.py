@@ -10,7 +10,6 @@ import pytest
 from gossip._admin.commands import WRITE_COMMANDS
 from gossip._io import limits
 from gossip._runtime.storage.state_db import Database
-from gossip.catalog import persistence
 from gossip.catalog.schema_validation import Severity
 from gossip.cli.main import main
 from gossip.rpc.wire import COMMANDS
@@ -123,7 +122,7 @@ async def test_a_disk_that_fails_gives_an_error(start, monkeypatch, name):
         await set_up(agent)
         with monkeypatch.context() as patched:
             patched.setattr(Database, "write", fail)
-            patched.setattr(persistence, "sync_file", no_room)
+            patched.setattr(os, "fsync", no_room)
             reply = await send(agent, name)
         assert (reply.status, "a restart may undo" in reply.text) == (500, True)
 
@@ -142,6 +141,15 @@ async def test_a_failed_write_of_a_registration_fails_until_it_is_made_up_for(
         assert (await agent.ask("agent/maintenance?enable=false", b"")).status == 200
         await agent.restart()
         assert "_node_maintenance" not in agent.context.catalog.own_checks
+
+
+@on_sockets
+async def test_a_report_counts_and_succeeds_although_the_disk_fails(start, monkeypatch):
+    async with start() as agent:
+        await set_up(agent)
+        monkeypatch.setattr(os, "fsync", no_room)
+        assert (await send(agent, "PUT agent/check/pass/")).status == 200
+        assert agent.context.catalog.own_checks["up"].status == "passing"
 
 
 @on_sockets

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import subprocess
+import threading
 from pathlib import Path
 
 import pytest
 
 import gossip
+from gossip._io import files, limits
 from gossip.catalog import HTTP, PID, TTL, Health, Instance, Script, Services, persistence
 from gossip.catalog.persistence import RegistrationStore
 from tests.support.catalog_nodes import no_room, node, services, until
-from tests.support.nodes import SLOW_ENOUGH
+from tests.support.nodes import SECONDS_MAX, SLOW_ENOUGH
 
 
 async def restarted(folder: Path) -> dict[str, Health]:
@@ -120,14 +121,19 @@ async def test_a_program_that_may_not_run_any_more_is_not_run(tmp_path, caplog) 
     assert "a script check is not allowed" in caplog.text
 
 
-async def test_what_a_full_disk_cannot_keep_is_refused_and_changes_nothing(
+async def test_once_the_disk_is_full_a_registration_is_refused_and_changes_nothing(
     tmp_path, monkeypatch, caplog
 ) -> None:
-    async with node("a") as own, Services(own, folder=RegistrationStore(tmp_path)) as first:
+    store = RegistrationStore(tmp_path)
+    async with node("a") as own, Services(own, folder=store) as first:
         await first.register("web", port=80, check=TTL(3600))
-        before = dict(first.own), dict(first.own_checks), dict(own.state.items())
+        await store.flush()
         with monkeypatch.context() as patched:
-            patched.setattr(json, "dump", no_room)
+            patched.setattr(files, "write_all", no_room)
+            await first.register("first")
+            with pytest.raises(gossip.StateError, match="a restart may undo"):
+                await store.flush()
+            before = dict(first.own), dict(first.own_checks), dict(own.state.items())
             for refused in (
                 first.register("web", port=81, check=TTL(3600, id="new")),
                 first.register("db"),
@@ -138,11 +144,70 @@ async def test_what_a_full_disk_cannot_keep_is_refused_and_changes_nothing(
             assert (dict(first.own), dict(first.own_checks), dict(own.state.items())) == before
             for status in "passing", "warning", "critical":
                 first.report("web", status)
+                with pytest.raises(gossip.StateError):
+                    await store.flush()
         assert caplog.text.count("cannot be written") == 1
+        await store.flush()
+        await first.register("db")
         await own.close()
     with monkeypatch.context() as patched:
-        patched.setattr(json, "dump", no_room)  # nor does it keep services from coming back
-        assert await restarted(tmp_path) == {"web": "critical"}
+        patched.setattr(files, "write_all", no_room)  # nor does it keep services from coming back
+        assert await restarted(tmp_path) == {"web": "critical", "first": "passing", "db": "passing"}
+
+
+async def test_a_file_is_on_disk_before_it_replaces_a_confirmed_one(tmp_path, monkeypatch) -> None:
+    """Otherwise a power loss after a change of status could leave an empty file."""
+    synced, was_synced, fsync, replace = set(), [], os.fsync, os.replace
+
+    def note_sync(descriptor):
+        fsync(descriptor)
+        synced.add(os.readlink(f"/proc/self/fd/{descriptor}"))
+
+    def note_replace(source, target):
+        was_synced.append(str(source) in synced)
+        synced.clear()
+        replace(source, target)
+
+    store = RegistrationStore(tmp_path)
+    async with node("a") as own, Services(own, folder=store) as first:
+        await first.register("web", check=TTL(3600))
+        await store.flush()
+        monkeypatch.setattr(os, "fsync", note_sync)
+        monkeypatch.setattr(os, "replace", note_replace)
+        first.report("web")
+        await store.flush()
+        assert (was_synced, synced) == ([True], {str(tmp_path)})
+
+
+async def test_a_disk_that_hangs_holds_neither_the_loop_nor_the_end(
+    tmp_path, monkeypatch, caplog
+) -> None:
+    thaws, on_loop = threading.Event(), []
+
+    def hanging(call):
+        def hang(path, *more, **named):
+            if str(tmp_path) in str(path):
+                if threading.current_thread() is threading.main_thread():
+                    on_loop.append(call.__name__)
+                else:
+                    thaws.wait(SECONDS_MAX)
+            return call(path, *more, **named)
+
+        return hang
+
+    monkeypatch.setattr(limits, "DISK_END_SECONDS", 0.05)
+    async with node("a") as own, Services(own, folder=RegistrationStore(tmp_path)) as first:
+        for name in "open", "mkdir", "replace", "unlink", "utime":
+            monkeypatch.setattr(os, name, hanging(getattr(os, name)))
+        for name, saved in ("web", True), ("from-a-file", False):
+            await first.register(name, check=TTL(3600), saved=saved)
+            first.report(name)
+            await until(first, name, ["a"], passing=True)
+            await first.deregister(name)
+    monkeypatch.undo()
+    thaws.set()
+    assert not on_loop
+    assert "the disk does not answer" in caplog.text
 
 
 async def test_a_restart_of_the_agent_leaves_no_gap(tmp_path) -> None:

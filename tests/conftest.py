@@ -120,6 +120,14 @@ def _loggers_as_they_were() -> Iterator[None]:
         logger.setLevel(level)
 
 
+@pytest.fixture(autouse=True)
+def _no_service_and_no_adapters() -> None:
+    """A process remembers both, and refuses an adapter's default name beside a service."""
+    if module := sys.modules.get("gossip.contrib._shared_defaults"):
+        module._names.clear()
+        module._service = None
+
+
 def pytest_collection_finish() -> None:
     """Thousands of collected tests live to the end: no collection of garbage looks at them again.
 

@@ -3,7 +3,6 @@
 import asyncio
 from contextlib import asynccontextmanager
 from functools import partial
-from weakref import WeakKeyDictionary
 
 import pytest
 
@@ -11,18 +10,11 @@ import gossip
 import gossip.sim
 from gossip.blocking.lazy_node import StartedNode
 from gossip.catalog import Services
-from gossip.contrib import _shared_defaults
 from gossip.contrib._worker_service import Setting, WorkerService
 from gossip.contrib.channels import GossipChannelLayer
 from gossip.contrib.fastapi import metrics, service_metrics
 from gossip.contrib.limits import AsyncGossipStorage
 from gossip.contrib.socketio import AsyncGossipManager
-
-
-@pytest.fixture(autouse=True)
-def new_process(monkeypatch):
-    monkeypatch.setattr(_shared_defaults, "_names", WeakKeyDictionary())
-    monkeypatch.setattr(_shared_defaults, "_service", None)
 
 
 def rooms(node, *name):

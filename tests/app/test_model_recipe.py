@@ -17,6 +17,7 @@ PROMPT = " ".join(f"word{number}" for number in range(20))
 @pytest.fixture(autouse=True)
 def seeds(monkeypatch):
     monkeypatch.setenv("GOSSIP_SEEDS", "w0,w1")
+    monkeypatch.setenv("GOSSIP_SEED_WAIT", "0")  # some stories start only one of them
 
 
 def load():

@@ -105,7 +105,8 @@ def gunicorn(folder, *options, **variables):
         descriptor = listener.fileno()
         with running(
             *(sys.executable, "-m", "gunicorn", "--preload", "recorded:app"),
-            *("--pythonpath", str(folder), "--bind", f"fd://{descriptor}", *options),
+            *("--bind", f"fd://{descriptor}", *options),
+            cwd=folder,
             env=os.environ | variables,
             pass_fds=[descriptor],
             start_new_session=True,

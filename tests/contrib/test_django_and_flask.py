@@ -348,7 +348,7 @@ def test_flask_without_blinker_is_told_to_install_it(run):
         except ImportError as error:
             print(error, file=sys.stderr)
     """
-    assert run(FLASK, program).strip().endswith("install gossip-core[flask]")
+    assert run(FLASK, program).strip().endswith("the extra [flask] of gossip-core")
 
 
 @pytest.mark.slow

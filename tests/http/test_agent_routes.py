@@ -213,7 +213,7 @@ async def test_prometheus_reads_the_metrics_of_the_agent() -> None:
             assert "gossip_members" in by_header.text
         async with Server(a, "127.0.0.1:0") as served:
             missing = await ask(served.address, "agent/metrics?format=prometheus")
-            assert (missing.status, "gossip-core[prometheus]" in missing.text) == (501, True)
+            assert (missing.status, "the extra [prometheus]" in missing.text) == (501, True)
 
 
 async def test_telegraf_reads_the_metrics_as_json() -> None:

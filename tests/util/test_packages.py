@@ -29,7 +29,7 @@ def test_versions_are_compared_as_numbers(monkeypatch, found, is_enough):
     if is_enough:
         packages.require("some", "5.18", extra="more")
     else:
-        text = f"needs some 5.18 or later, not {found}: install gossip-core[more]"
+        text = f"needs some 5.18 or later, not {found}: install the extra [more] of gossip-core"
         with pytest.raises(ImportError, match=re.escape(text)):
             packages.require("some", "5.18", extra="more")
 
@@ -46,7 +46,7 @@ for name in "channels", "django", "fastapi", "flask", "limits", "prometheus", "s
     try:
         importlib.import_module(f"gossip.contrib.{name}")
     except ImportError as error:
-        print(f"gossip-core[{name}]" in str(error))
+        print(f"the extra [{name}]" in str(error))
 """
     said = subprocess.check_output([sys.executable, "-P", "-c", program], text=True)
     assert said.split() == ["True"] * 7

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from dataclasses import dataclass
@@ -72,3 +73,16 @@ def test_the_test_of_a_deploy_fails_only_for_an_incompatible_version(pytester, l
     new = old.replace("list[str]", f"list[{lines}]")
     pytester.makepyfile(rooms_old=old, rooms=new, test_it=block("docs/testing.md", "rooms_old"))
     pytester.runpytest_subprocess("-p", "gossip.sim.plugin").assert_outcomes(**{outcome: 4})
+
+
+def test_the_test_of_a_deploy_runs_the_recipe_whose_function_uses_its_node(pytester):
+    rooms = block("docs/recipes/websocket-rooms.md", "FastAPI(")
+    lines = block("docs/testing.md", "program.recent")
+    test, replaced = re.subn(
+        r"( +)assert await .*\n",
+        lambda line: indent(lines, line[1]),
+        block("docs/testing.md", "rooms_old"),
+    )
+    assert replaced == 1
+    pytester.makepyfile(rooms_old=rooms, rooms=rooms, test_it=test)
+    pytester.runpytest_subprocess("-p", "gossip.sim.plugin").assert_outcomes(passed=4)

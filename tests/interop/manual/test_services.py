@@ -150,7 +150,7 @@ async def test_the_workers_of_uvicorn_join_another_machine():
 async def test_the_variables_for_production_pass_the_check_of_their_page():
     page = (ROOT / "docs/production.md").read_text()
     variables = re.findall(r"^\| `(GOSSIP_\w+=\S+)` \|", page, re.M)
-    assert len(variables) == 6
+    assert len(variables) == 5
     # These machines have no PostgreSQL.
     export = f"export {' '.join(variables)}; unset GOSSIP_STORE\n"
     async with machines("10.0.0.5", "10.0.0.6", "10.0.0.7") as all_machines:

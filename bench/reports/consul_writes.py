@@ -4,8 +4,9 @@
 It needs strace, which makes the slow disk by delaying each fsync, and the Consul that
 `sh tests/interop/peers/consul.sh` builds. The folders are in /var/tmp, which must be on a disk.
 
-A figure is the time from a request to its answer: the median of all writes. The agents take turns
-in short rounds, so that other load on the machine hits both alike.
+A figure is the time from a request to its answer: the median of all writes. In brackets is the
+agent's processor time for a write: the median of the rounds. The agents take turns in short rounds,
+so that other load on the machine hits both alike.
 """
 
 from __future__ import annotations
@@ -21,16 +22,19 @@ from contextlib import AsyncExitStack, closing
 from statistics import median
 from types import SimpleNamespace
 
+from bench.support import lab
 from tests.interop.differential.agents import Agent, ConsulAgent, GossipAgent
 from tests.interop.lab.addresses import Network
 
-ROUNDS, WRITES_PER_WRITER = 7, 5
+ROUNDS, WRITES_PER_WRITER = 15, 5
 SYNCS = "fsync,fdatasync"
 SLOW = ("strace", "-D", "-f", "-qq", "-o", "/dev/null", "--seccomp-bpf", f"--trace={SYNCS}")
 DISKS = {"fast": (), "20 ms": (*SLOW, f"--inject={SYNCS}:delay_exit=20000")}
-GATES = {"fast": 2.0, "20 ms": 1.0}
+GATES = {"fast": 1.5, "20 ms": 1.0}
 """Our time over Consul's. The target is 1 for both. Where an fsync takes a tenth of a millisecond,
-processor time decides, and Python needs more for the request and for the handover to a thread."""
+processor time decides, and Python needs more for a request."""
+PROCESSOR_GATE = 1.4
+"""Our processor time over Consul's, on the fast disk."""
 OPTIONS = SimpleNamespace(plant=None, raft=False, truncate=False)
 
 Write = Callable[[int, int], tuple[str, str]]
@@ -76,13 +80,19 @@ async def measure(network: Network, disk: str) -> bool:
             times: list[list[float]] = [[], []]
             # Consul registers one service at a time, so a round on the slow disk takes a minute.
             rounds = 1 if (what, writers) == ("a service", 100) else ROUNDS
-            for _, (agent, found) in itertools.product(
-                range(rounds), zip(agents, times, strict=True)
+            costs: list[list[float]] = [[], []]
+            for _, (agent, found, spent) in itertools.product(
+                range(rounds), zip(agents, times, costs, strict=True)
             ):
-                found += await one_round(agent, write, writers)
+                before = lab.cpu_ns(agent.id)
+                found += (new := await one_round(agent, write, writers))
+                spent.append((lab.cpu_ns(agent.id) - before) / 1e6 / len(new))
             consul, ours = map(median, times)
-            print(f"| {what} | {disk} | {writers} | {consul:.1f} ms | {ours:.1f} ms |", flush=True)
+            consul_cost, our_cost = map(median, costs)
+            figures = f"{consul:.1f} ms ({consul_cost:.2f}) | {ours:.1f} ms ({our_cost:.2f})"
+            print(f"| {what} | {disk} | {writers} | {figures} |", flush=True)
             is_met &= ours <= GATES[disk] * consul
+            is_met &= disk != "fast" or our_cost <= PROCESSOR_GATE * consul_cost
     return is_met
 
 

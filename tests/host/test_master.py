@@ -33,8 +33,7 @@ def test_only_the_child_of_a_server_has_a_master(command, has_master, tmp_path):
     need(command.split()[0])
     (tmp_path / "worker.py").write_text(PROGRAM)
     arguments = sys.executable, "-m", *command.split(), "worker:app"
-    variables = os.environ | {"PYTHONPATH": os.pathsep.join([str(tmp_path), *sys.path])}
-    with running(*arguments, env=variables, start_new_session=True) as server:
+    with running(*arguments, cwd=tmp_path, start_new_session=True) as server:
         line = server.stdout.readline()
         os.killpg(server.pid, signal.SIGKILL)
     assert line == f"master: {has_master}\n"

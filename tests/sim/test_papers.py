@@ -24,6 +24,7 @@ from bench.papers.lifeguard_published import TABLE_IV, TABLE_V, TABLE_VII
 from bench.papers.lifeguard_runs import Grid, Runs, Task, perform, physics
 from bench.papers.lifeguard_tables import INTERVAL_GRID, THRESHOLD_GRID, sweep_grids
 from bench.papers.result import Result, chart, percentile, ratio, table
+from tests.support.manual import ROOT
 
 SECOND = 1_000_000_000
 
@@ -293,7 +294,8 @@ main(["swim"])
 
 @pytest.mark.slow
 def test_a_second_interruption_does_not_break_off_what_the_first_began() -> None:
-    run = subprocess.run([sys.executable, "-c", INTERRUPTED], capture_output=True, text=True)
+    program = f"import sys; sys.path.append({str(ROOT)!r})\n{INTERRUPTED}"
+    run = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert (run.returncode, run.stdout) == (1, "ended in order\n")
     assert "Aborted!" in run.stderr
 

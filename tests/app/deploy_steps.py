@@ -69,6 +69,10 @@ STEPS = {
         with_state(types=f"{ENUM}; PAID = 2"),
         with_state(types=f"{ENUM}; PAID = 2", put="cart.items += [n]; cart.state = State.PAID"),
     ],
+    "rename a member of an enum": [
+        with_state(types=f"{ENUM}; {names} = 2", put="cart.items += [n]; cart.state = State(2)")
+        for names in ("PAID", "SETTLED = PAID", "SETTLED")
+    ],
     "add a type to a union": [shop(), with_arm(), with_arm(put="cart.items.append(Gift(n=n))")],
     "add a parameter": [shop(), with_note(), with_note(arguments="n, 'soon'")],
     "declare an extra field of a model": [

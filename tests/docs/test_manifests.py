@@ -30,7 +30,7 @@ def container(file, kind):
 
 
 def variables(file, kind):
-    return {each["name"]: each["value"] for each in container(file, kind)["env"]}
+    return {each["name"]: each["value"] for each in container(file, kind)["env"] if "value" in each}
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_the_health_check_for_swarm_outlasts_the_wait_for_the_pool():
 
 
 def test_the_patches_of_the_kustomization_work_together():
-    given = {}
+    given = {"GOSSIP_DATA_DIR": variables("gossip.yml", "DaemonSet")["GOSSIP_DATA_DIR"]}
     for file in re.findall(r"- path: (\S+)", (EXAMPLES / "kustomization.yml").read_text()):
         given |= variables(file, "DaemonSet")
     settings = load_settings({}, environment=given)

@@ -228,6 +228,28 @@ async def test_a_damaged_file_stops_a_sole_node_and_is_written_again_beside_othe
         assert dict(a.state.shared) == {"k": b"1"}
 
 
+@pytest.mark.parametrize("code", [sqlite3.SQLITE_IOERR, sqlite3.SQLITE_BUSY])
+async def test_a_sole_node_does_not_start_empty_if_its_file_cannot_be_read(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: int
+) -> None:
+    def fail(*_: object) -> None:
+        error = sqlite3.OperationalError("not now")
+        error.sqlite_errorcode = code
+        raise error
+
+    path = tmp_path / "shared.db"
+    with monkeypatch.context() as patched:
+        patched.setattr(Database, "read", fail)
+        async with serf_node("a", state=True, state_path=path) as a:  # it has nothing to lose yet
+            a.state.shared["k"] = b"1"
+        with pytest.raises(gossip.ConfigError, match=r"cannot be read \(not now\)"):
+            await serf_node("a", state=True, state_path=path).start()
+        async with serf_node("b", state=True) as b:
+            await (await serf_node("a", b, state=True, state_path=path).start()).close()
+    async with serf_node("a", state=True, state_path=path) as a:
+        assert dict(a.state.shared) == {"k": b"1"}
+
+
 async def test_files_that_were_emptied_are_named(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

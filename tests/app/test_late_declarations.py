@@ -1,6 +1,7 @@
 """Declarations that come after the app has started."""
 
 import asyncio
+import contextvars
 import random
 from collections import Counter
 from datetime import datetime
@@ -268,3 +269,33 @@ async def test_a_member_that_only_calls_may_declare_a_function_with_a_dict_late(
         [caller] = await pool.add(declare=early, serve=False)
         await declare_in(caller, declare)
         assert [await on(each, each.count.at_owner(key)) for each in (server, caller)] == [1, 2]
+
+
+variable = contextvars.ContextVar("variable", default="")
+
+
+@with_and_without_the_kind
+@pytest.mark.parametrize("in_thread", [False, True])
+@story_test()
+async def test_a_late_declaration_gets_no_context_variable_of_its_request(world, early, in_thread):
+    seen = {}
+
+    def declare(app, worker):
+        variable.set("the user of a request")
+
+        @app.every(1)
+        async def job() -> None:
+            seen.setdefault("job", set()).add(variable.get())
+
+        @app.task()
+        async def task() -> None:
+            seen.setdefault("task", set()).add(variable.get())
+            await asyncio.Event().wait()
+
+    [worker] = await Pool(world, early).add(1)
+    if in_thread:
+        await on(worker, asyncio.to_thread(declare, worker.app, worker))
+    else:
+        await declare_in(worker, declare)
+    await asyncio.sleep(5)
+    assert seen == {"job": {""}, "task": {""}}

@@ -167,7 +167,9 @@ def test_a_late_declaration_from_a_thread_warns_only_if_the_loop_is_blocked(monk
     monkeypatch.setattr(limits, "DRAIN_SECONDS", 0)
     added, warnings = [], []
     app = SimpleNamespace(
-        loop=SimpleNamespace(call_soon_threadsafe=call_soon_threadsafe), warn=warnings.append
+        loop=SimpleNamespace(call_soon_threadsafe=call_soon_threadsafe),
+        warn=warnings.append,
+        variables=contextvars.Context(),
     )
     call_on_loop(app, lambda: added.append(True))
     assert (len(added), len(warnings)) == (loop == "runs", loop == "is blocked")

@@ -17,6 +17,7 @@ build/bench/figures.json.
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import sys
 import time
@@ -88,6 +89,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "core: a benchmark of the core, which every change passes")
     config.addinivalue_line("markers", "summary: part of `python -m bench` without arguments")
+    # Our plug-in gives a run of pytest a label, which the peers lack, and a quicker stop.
+    for name in "GOSSIP_BIND", "GOSSIP_LABEL", "_GOSSIP_ISOLATED":
+        os.environ.pop(name, None)
     options = config.option
     _figures.tolerance = options.tolerance
     selected = options.keyword or options.markexpr or options.file_or_dir

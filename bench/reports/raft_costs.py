@@ -56,7 +56,7 @@ async def measure(leader: Member) -> list[float]:
     return figures
 
 
-async def compare() -> str:
+async def compare() -> list[tuple[str, str, str]]:
     async with pool(3, release=LAST) as old, pool(3) as new:
         leaders = await leader_of_full(old, LAST), await leader_of_full(new, None)
         rounds = [[await measure(each) for each in leaders] for _ in range(ROUNDS)]
@@ -64,15 +64,18 @@ async def compare() -> str:
     for row, name in enumerate(ROWS):
         then, now = (median(each[side][row] for each in rounds) for side in (0, 1))
         rows.append((name, f"{now:.2f}", f"{now / then:.2f}"))
-    return manual.table(("at the leader", f"median of {ROUNDS}", f"ratio to {VERSIONS[-1]}"), rows)
+    return rows
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--write", action="store_true", help="put the table into the manual")
     given = parser.parse_args()
-    print(text := asyncio.run(compare()))
-    if given.write:
+    head = "at the leader", f"median of {ROUNDS}", f"ratio to {VERSIONS[-1]}"
+    rows = asyncio.run(compare())
+    print(manual.table(head, rows))
+    if given.write:  # the manual describes one release, so it has no ratio
+        text = manual.table(head[:-1], (row[:-1] for row in rows))
         manual.write("internals/raft.md", "costs", text)
 
 

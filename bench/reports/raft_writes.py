@@ -53,8 +53,9 @@ def main() -> None:
         ratios.append(median(new / old for old, new in pairs))
         rows.append((str(writers), f"{median(new for _, new in pairs):,.0f}", f"{ratios[-1]:.2f}"))
     head = "writers", f"writes a second, median of {GROUPS * ROUNDS}", f"ratio to {VERSIONS[-1]}"
-    print(text := manual.table(head, rows))
-    if given.write:
+    print(manual.table(head, rows))
+    if given.write:  # the manual describes one release, so it has no ratio
+        text = manual.table(head[:-1], (row[:-1] for row in rows))
         manual.write("internals/raft.md", "writes", text)
     if min(ratios) < RATIO_MIN:
         sys.exit(f"a ratio is below {RATIO_MIN}")

@@ -1,4 +1,4 @@
-"""Tasks with redis-py and a Redis server, and with websockets, as the recipe shows them."""
+"""Tasks with redis-py and a Redis server, and as the recipe shows them, and with websockets."""
 
 import asyncio
 import math
@@ -27,6 +27,22 @@ from tests.support.waiting import repeat, until
 
 PROGRAM = find_spec("tests.app.recipe_worker").origin
 SECONDS = 60
+SHARDS = """
+import os
+
+from websockets.asyncio.client import connect
+
+import gossip
+
+bot = gossip.App("bot")
+
+
+@bot.task(keys=range(8), restart="always")
+async def listen(shard: int) -> None:
+    async with connect(f"{os.environ['GATEWAY_URL']}/{shard}") as socket:
+        async for message in socket:
+            print(shard, message)
+"""
 REQUIRED = os.environ.get("GOSSIP_REQUIRE_EXAMPLES", "0") not in ("", "0")
 
 pytestmark = pytest.mark.sockets(runs=1)
@@ -168,7 +184,7 @@ async def test_websocket_shards_pass_a_deploy_a_kill_and_a_restart(monkeypatch):
     monkeypatch.setenv("GATEWAY_URL", server.url)
     monkeypatch.setenv("no_proxy", "*")
     async with aclosing(server), AsyncExitStack() as stack:
-        await Replicas(stack, server, block("docs/recipes/divide-targets.md", "bot.task")).play()
+        await Replicas(stack, server, SHARDS).play()
 
 
 @needs_redis

@@ -160,15 +160,14 @@ def test_workers_refuse_a_copy_that_failed_its_check_until_it_is_repeated(folder
     assert rows(tmp_path / "new") == rows(folder)
 
 
-def test_the_commands_of_the_manual_work(folder):
+def test_a_row_is_listed_with_its_value_and_deleted(folder):
     async def count():
         async with Stores(folder) as connect:
             await (await connect()).swap("entries/site/count", b"alice", 0, b"1")
 
     asyncio.run(count())
-    lines = block("docs/store.md", "gossip store list").splitlines()
-    *_, listed, deleted = [run(*shlex.split(line, comments=True)[2:]) for line in lines]
-    assert (listed, deleted) == ("alice  b'1'\n", "deleted 1 row\n")
+    assert run("list", "entries/site/count", "--values") == "alice  b'1'\n"
+    assert run("delete", "entries/site/count", "alice") == "deleted 1 row\n"
 
 
 def files(folder):

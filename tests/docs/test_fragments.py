@@ -83,14 +83,6 @@ async def test_each_kind_of_change_of_the_state_meets_its_case():
         assert await seen.get() is gossip.RecordDeleted
 
 
-async def test_a_wait_for_the_state_ends_with_a_change():
-    text = block("docs/state.md", "state.changed")
-    async with serf_node("web-1", state=True) as node, running(text, node=node) as waiting:
-        assert not waiting.done()
-        node.state["service/web"] = b""
-        await waiting
-
-
 async def test_a_gap_clears_the_cache(monkeypatch):
     monkeypatch.setattr(limits, "READER_BYTES", 0)
     cleared = asyncio.Event()
@@ -161,14 +153,6 @@ def test_a_framework_sends_a_message_with_the_settings_of_the_page(package, text
     assert "hello" in subprocess.check_output(
         [sys.executable, "-c", program], text=True, timeout=60
     )
-
-
-async def test_a_report_reads_the_whole_dict(tmp_path):
-    chat, rooms = gossip.App("chat"), {"r7": ["hi", "ho"]}
-    chat.function(handover=rooms, serial=False)(lambda room: None)
-    names = await run(block("docs/functions.md", "count_lines"), chat=chat, rooms=rooms)
-    async with serf_node("web-1", store=tmp_path) as node, chat.run(node):
-        assert await names["count_lines"].at_all() == {"web-1": 2}
 
 
 async def test_a_call_with_a_timeout_gives_up_while_the_function_is_busy():

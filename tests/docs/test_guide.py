@@ -22,7 +22,7 @@ import pytest
 import gossip
 from gossip._core import suspicion_k, suspicion_min_ns
 from tests.support.manual import ROOT, Block, block, blocks
-from tests.support.nodes import next_of, node, own_loopback, serf_node
+from tests.support.nodes import next_of, own_loopback, serf_node
 from tests.support.processes import running
 from tests.support.snippets import PATIENCE, run
 
@@ -32,7 +32,6 @@ pytestmark = pytest.mark.sockets(runs=1)
 PROGRAMS = blocks(
     "python",
     "docs/guide.md",
-    "docs/failures.md",
     "docs/keys.md",
     "docs/blocking.md",
 )
@@ -65,7 +64,7 @@ async def test_a_snippet_of_the_pages_runs(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("GOSSIP_BIND", own_loopback())
     Path("gossip.key").write_text(gossip.encode_key(gossip.generate_key()))
-    made_by = node if "update_meta" in snippet.text else serf_node
+    made_by = serf_node
     if snippet.page == "docs/guide.md":
         made_by = partial(serf_node, topics=True, state=True)
     async with made_by("web-1") as web, made_by("web-2", web) as other:

@@ -19,6 +19,19 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.sockets(runs=1)]
 
+BLOCKING_CALLER = """
+import requests
+
+import gossip.blocking
+from gossip.catalog.blocking import Services
+from gossip.contrib.requests import Adapter
+
+with gossip.blocking.Node(state=True) as node, Services(node) as services:
+    session = requests.Session()
+    session.mount("http://", Adapter(services))
+    print(session.get("http://web/hello").json())
+"""
+
 
 @pytest.fixture(autouse=True)
 def _no_proxy(monkeypatch):
@@ -39,8 +52,7 @@ async def test_the_callers_and_another_service_reach_the_server(tmp_path):
     shop = block("docs/recipes/call-another-service.md", 'service="shop"')
     callers = [
         block("docs/recipes/call-another-service.md", "asyncio.run("),
-        block("docs/recipes/call-another-service.md", "gossip.blocking.Node("),
-        block("docs/routing.md", "gossip.blocking.Node("),
+        BLOCKING_CALLER,
     ]
     (tmp_path / "web.py").write_text(server)
     (tmp_path / "shop.py").write_text(shop)

@@ -14,6 +14,7 @@ import socketio
 from bench.reports import cache_and_presence_times
 from tests.interop.lab.addresses import Network
 from tests.support.manual import block
+from tests.support.sensors import SENSORS
 from tests.support.uvicorn_workers import served
 
 pytestmark = pytest.mark.cell(processes=4, seconds=10)
@@ -92,7 +93,7 @@ async def kill(pid, number=signal.SIGKILL):
 
 
 async def test_a_sensor_keeps_its_readings_when_its_owner_stops_but_not_when_it_is_killed():
-    source = block("docs/recipes/share-work-by-key.md", "FastAPI(") + PID_HEADER + PING
+    source = SENSORS + PID_HEADER + PING
     async with client() as session, workers_of("sensors", source) as (root, _):
 
         async def post(value):

@@ -31,6 +31,42 @@ async def notify(user, seat):
 async def workers():
     return parts(await inventory.at_all())
 """
+BLOCKING = """
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+
+import gossip.blocking
+
+@dataclass
+class Hold:
+    user: str
+    until: datetime | None
+
+site = gossip.blocking.App("seats")
+holds: dict[str, Hold] = {}
+
+def notify(user: str, seat: str) -> None:
+    print(f"{user} has lost seat {seat}")
+
+@site.function(handover=holds, serial=True)
+def hold(seat: str, user: str) -> bool:
+    if seat in holds:
+        return False
+    holds[seat] = Hold(user, datetime.now(UTC) + timedelta(minutes=10))
+    return True
+
+@site.function(handover=holds, serial=True)
+def book(seat: str, user: str) -> bool:
+    if seat not in holds or holds[seat].user != user:
+        return False
+    holds[seat].until = None
+    return True
+
+@site.function(handover=holds, serial=True, due=lambda hold: hold.until)
+def release(seat: str) -> None:
+    notify(holds[seat].user, seat)
+    del holds[seat]
+"""
 DJANGO = """
 from django.http import JsonResponse
 from django.urls import path
@@ -83,7 +119,7 @@ class Site:
         self._folder, self._stack, self._host = folder, stack, own_loopback()
         self._command = COMMANDS[kind].replace("HOST", self._host).split()
         if kind == "django":
-            source = block("docs/recipes/timers.md", "gossip.blocking.App") + WITNESS + DJANGO
+            source = BLOCKING + WITNESS + DJANGO
         else:
             source = block("docs/recipes/timers.md", "FastAPI(") + WITNESS + FASTAPI
         (folder / "seats.py").write_text(source.replace("minutes=10", f"seconds={HOLD_SECONDS}"))

@@ -10,7 +10,6 @@ import pytest
 import gossip
 from gossip._io import limits, local_nodes
 from gossip._runtime.join.port_fallback import PortFallback
-from tests.support.manual import block
 from tests.support.nodes import QUICK, SECONDS_MAX, own_loopback
 from tests.support.waiting import until
 
@@ -108,8 +107,7 @@ async def test_nodes_on_a_fixed_port_or_on_port_0_find_nobody():
 
 async def test_each_label_has_its_own_pool_and_nobody_complains(monkeypatch, caplog):
     async with workers() as start:
-        export = block("docs/production.md", "GOSSIP_LABEL=")
-        monkeypatch.setenv(*export.removeprefix("export ").strip().split("="))
+        monkeypatch.setenv("GOSSIP_LABEL", "shop")
         shop = await start()
         assert shop.config.label == "shop"
         blog = await start(label="blog")

@@ -209,7 +209,7 @@ def test_the_plug_in_prints_the_seed_of_a_test_that_fails(
 
 
 class ShardTable:
-    """What the page's first example calls the user's code: the last living node owns all."""
+    """What the page's example calls the user's code: the last living node owns all."""
 
     def __init__(self) -> None:
         self._alive: set[str] = set()
@@ -228,7 +228,7 @@ class ShardTable:
 
 
 class MyService:
-    """And its second: a server that answers with the version it was told to deploy."""
+    """A server that answers with the version it was told to deploy."""
 
     def __init__(self, node: SimulatedNode) -> None:
         self._version = b""
@@ -241,16 +241,22 @@ class MyService:
                 event.respond(self._version)
 
 
-@pytest.mark.parametrize(
-    "program",
-    [block("docs/testing.md", "ShardTable"), block("docs/testing.md", "MyService")],
-    ids=["members", "events and queries"],
-)
-def test_the_examples_of_the_page_hold(program: str, gossip_cluster: Factory) -> None:
-    names: dict[str, Any] = {"gossip": gossip, "ShardTable": ShardTable, "MyService": MyService}
-    exec(program, names)
+def test_the_example_of_the_page_holds(gossip_cluster: Factory) -> None:
+    names: dict[str, Any] = {"ShardTable": ShardTable}
+    exec(block("docs/testing.md", "ShardTable"), names)
     (test,) = [value for name, value in names.items() if name.startswith("test_")]
     test(gossip_cluster)
+
+
+def test_the_web_servers_are_told_and_answer(gossip_cluster: Factory) -> None:
+    cluster = gossip_cluster(5, config=gossip.NodeConfig.lan(tags={"role": "web"}))
+    for node in cluster.nodes:
+        node.on_event(MyService(node).handle)
+    cluster[0].send_event("deploy", b"7")
+    cluster.wait_until(cluster.delivered)
+    query = cluster[0].query("version", role="web")
+    cluster.wait_until(lambda: query.over)
+    assert set(query.responses().values()) == {b"7"}
 
 
 @pytest.mark.parametrize("file", blocks("toml", "docs/internals/simulator.md"), ids=str)

@@ -84,7 +84,7 @@ def test_a_wrong_declaration_is_refused(kind, when, options, code, text):
 
 def test_a_cron_expression_names_the_package_that_it_needs(monkeypatch):
     monkeypatch.setitem(sys.modules, "cronsim", None)
-    with pytest.raises(ImportError, match=r"gossip-core\[cron\]"):
+    with pytest.raises(ImportError, match=r"extra \[cron\]"):
         gossip.App("shop").every("0 3 * * *")
 
 

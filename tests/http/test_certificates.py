@@ -162,7 +162,7 @@ async def test_a_sidecar_comes_and_goes_with_its_service_and_survives_a_restart(
 
 
 async def test_a_file_defines_a_sidecar(tmp_path):
-    proxy = 'proxy { upstreams = [{ destination_name = "cache" local_bind_port = 9191 }] }'
+    proxy = 'proxy { local_service_port = 5432 }'
     file = tmp_path / "db.hcl"
     file.write_text(f'service {{ name = "db" connect {{ sidecar_service {{ {proxy} }} }} }}')
     settings = load_settings({"serve": "off"}, [str(file)], environment={})
@@ -171,7 +171,7 @@ async def test_a_file_defines_a_sidecar(tmp_path):
         async with running(build(INNER_COMPONENTS, context)):
             [found] = context.catalog.look().takers("db")
             assert found.port == 21000
-            assert found.service.proxy["Upstreams"][0]["LocalBindPort"] == 9191
+            assert found.service.proxy["LocalServicePort"] == 5432
 
 
 async def test_only_a_change_of_its_takers_wakes_the_readers_of_a_service():

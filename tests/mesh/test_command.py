@@ -178,9 +178,8 @@ def test_the_commands_of_the_manual_and_of_the_manifest_can_be_used() -> None:
 
 def test_the_patch_gives_the_agents_the_token_of_the_sidecar() -> None:
     patch = (ROOT / "examples/kubernetes/agents-for-pods.yml").read_text()
-    own = load_settings(
-        {}, environment=dict(re.findall(r'name: (GOSSIP_\w+), value: "(.*?)"', patch))
-    ).agent
+    variables = dict(re.findall(r'name: (GOSSIP_\w+), value: "(.*?)"', patch))
+    own = load_settings({"data_dir": "off"}, environment=variables).agent  # as in gossip.yml
     assert list(own.http_service_token_file) == ["web=/etc/gossip/tokens/web.token"]
     assert (own.http, own.http_plaintext) == ("0.0.0.0:8500", True)
 

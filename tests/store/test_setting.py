@@ -106,7 +106,7 @@ async def test_off_means_no_store(tmp_path, monkeypatch):
 
 async def test_a_missing_psycopg_is_named(monkeypatch):
     monkeypatch.setitem(sys.modules, "gossip._store.postgres", None)
-    with pytest.raises(gossip.ConfigError, match=r"gossip-core\[postgres\]"):
+    with pytest.raises(gossip.ConfigError, match=r"extra \[postgres\]"):
         await serf_node("a", store="postgresql://127.0.0.1/site").start()
 
 

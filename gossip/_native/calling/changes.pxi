@@ -7,6 +7,7 @@ cdef extern from "Python.h":
 
 
 @cython.final
+@cython.internal
 cdef class Changes:
     """Also runs the coroutine of an async function, and notes the other keys that each step adds.
     No other code of the loop runs during a step, so the call is not blamed for another's entry."""

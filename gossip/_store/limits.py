@@ -40,6 +40,10 @@ STORE_OPEN_SECONDS: Final = 30
 """The same while a node starts. It also waits this long for a database that is down, or is a
 standby."""
 
+BACKUP_CHECK_SECONDS: Final = 10
+"""How long a starting worker may read a backup that is its store, to compare the checksum. Beyond
+it: the worker starts without that check."""
+
 STORE_RECONNECT_SECONDS: Final = 0.2
 """The pause after a failed attempt to connect."""
 

@@ -16,6 +16,7 @@ import pytest
 from click.testing import CliRunner
 
 import gossip
+from gossip._store import limits
 from gossip._store.copy import checksum
 from gossip._store.rows import Get, StoreError, Swap
 from gossip._store.sqlite import SQLite
@@ -205,6 +206,43 @@ def test_a_backup_with_one_changed_bit_is_not_copied(folder, tmp_path, part):
     assert "damaged backup" in run("copy", saved, tmp_path / "restored", code=1)
     assert "damaged backup" in run("backup", tmp_path / "second", "--store", saved, code=1)
     assert set(files(tmp_path)) == {"site", "saved"}
+
+
+@pytest.fixture
+def damaged(folder, tmp_path):
+    run("backup", saved := tmp_path / "saved")
+    data = (saved / "store.db").read_bytes()
+    (saved / "store.db").write_bytes(data.replace(b"valice", b"valicd"))
+    return saved
+
+
+def test_workers_refuse_a_damaged_backup_as_their_store(damaged):
+    for _ in range(2):  # a refused worker leaves the checksum in place
+        with pytest.raises(gossip.ConfigError, match="damaged backup"):
+            rows(damaged)
+
+
+def test_workers_use_a_whole_backup_as_their_store(folder, tmp_path):
+    run("backup", saved := tmp_path / "saved")
+    assert rows(saved) == rows(folder)
+
+
+def test_a_worker_opens_a_backup_that_it_has_no_time_to_check(damaged, monkeypatch):
+    monkeypatch.setattr(limits, "BACKUP_CHECK_SECONDS", -1)
+    assert [*map(len, rows(damaged))] == [3, 3]
+
+
+def test_a_write_of_another_worker_during_the_check_is_no_damage(folder, tmp_path, monkeypatch):
+    run("backup", saved := tmp_path / "saved")
+    spaces = SQLite.spaces
+
+    def write_first(engine, prefix):
+        with closing(SQLite(str(saved), True)) as other:
+            other.swap([Swap("/other", b"k", 0, 1, b"v")])
+        return spaces(engine, prefix)
+
+    monkeypatch.setattr(SQLite, "spaces", write_first)
+    assert rows(saved) == rows(folder)
 
 
 def test_the_checksum_of_saved_backups_keeps_its_formula(tmp_path):

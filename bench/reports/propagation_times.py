@@ -26,6 +26,7 @@ from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 from statistics import median
 
+from bench.support import children
 from gossip.rpc import Client
 from tests.interop.lab.addresses import Network
 from tests.interop.lab.node import PEERS
@@ -289,7 +290,7 @@ if __name__ == "__main__":
     if given.alone:
         asyncio.run(main(given))
     else:
-        os.environ["PYTHONPATH"] = str(ROOT)
+        children.set_import_path()
         command = [
             sys.executable,
             "-m",

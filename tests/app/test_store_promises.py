@@ -345,7 +345,7 @@ def write_without_comparing(patch):
         return await original(self, space, key, version, value, **columns)
 
     original = Store.swap
-    patch(Store, "swap", swap)
+    patch(Store, "swap", lambda *given, **columns: asyncio.ensure_future(swap(*given, **columns)))
 
 
 def answer_reads_from_memory(patch):

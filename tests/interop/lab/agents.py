@@ -80,7 +80,7 @@ async def agent_in(
 ) -> AsyncIterator[Agent]:
     """An agent in a network, which has told of its start. inside: what a command begins with that
     is to run there."""
-    command = [*inside, sys.executable, "-m", "gossip", "agent", f"--name={name}"]
+    command = [*inside, sys.executable, "-m", "gossip", "agent", f"--name={name}", "--data-dir=off"]
     command += ["--plaintext"] * (not any(each.startswith("--key-file") for each in options))
     async with process(*command, rpc, *options) as running:
         started = Agent(name, inside, rpc, running)

@@ -117,7 +117,7 @@ class Machine:
         """Starts the server, and does not wait for its workers."""
         site = self._site
         (self.folder / "http").unlink(missing_ok=True)  # uvicorn leaves it behind when it is killed
-        paths, variables = (site.folder, ROOT), self.environment
+        paths, variables = (site.folder, os.environ["PYTHONPATH"], ROOT), self.environment
         server = web_server(
             site.command, self.folder, "", *paths, inside=self.inside, environment=variables
         )

@@ -117,7 +117,8 @@ async def test_no_denied_call_passes_and_nothing_is_absent_while_machines_come_a
             for rule in "--deny '*'", "web.dc1", "web.dc2":
                 await first.run(f"gossip intention create {rule} db")
         probers = [
-            await each.start(f"PYTHONPATH={ROOT} python -P {prober.__file__}") for each in made
+            await each.start(f"PYTHONPATH=$PYTHONPATH:{ROOT} python -P {prober.__file__}")
+            for each in made
         ]
 
         async def check(host):

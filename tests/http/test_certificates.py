@@ -162,7 +162,7 @@ async def test_a_sidecar_comes_and_goes_with_its_service_and_survives_a_restart(
 
 
 async def test_a_file_defines_a_sidecar(tmp_path):
-    proxy = 'proxy { local_service_port = 5432 }'
+    proxy = "proxy { local_service_port = 5432 }"
     file = tmp_path / "db.hcl"
     file.write_text(f'service {{ name = "db" connect {{ sidecar_service {{ {proxy} }} }} }}')
     settings = load_settings({"serve": "off"}, [str(file)], environment={})

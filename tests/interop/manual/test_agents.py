@@ -68,7 +68,7 @@ async def pool_with_a_failure(here, others):
     agent = "gossip agent --bind 0.0.0.0 --key-file gossip.key --join 10.0.0.5"
     own = "--rpc-addr 127.0.0.1:7373 --tag role=web --tag old=1 --config-file agent.toml"
     here.write("agent.toml", "")
-    await here.type(f"{agent} {own} --event-handler 'query:uptime=echo long'")
+    await here.type(f"{agent} {own} --data-dir data --event-handler 'query:uptime=echo long'")
     jobs = [await other.start(f"{agent} --tag role=db", "started ") for other in others]
     await here.until("gossip members", "(alive.*){3}")
     await jobs[-1].stop("KILL")

@@ -4,15 +4,17 @@ import asyncio
 import signal
 from collections import Counter
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
 from tests.interop.closed_access import PyConsul, Unit, as_user, command, shell, site, until
 from tests.interop.lab.process import Process
 from tests.interop.lab.releases import last_release
+from tests.support.http_client import ask
 from tests.support.manual import block
 from tests.support.mesh_pool import named, program, said
-from tests.support.users import needs_root
+from tests.support.users import NAMELESS, needs_root
 
 pytestmark = needs_root
 
@@ -92,3 +94,50 @@ async def test_allowed_calls_pass_throughout_and_a_denied_one_never(release):
             calling.cancel()
         for agent in a, b:
             await agent.assert_only_strangers_are_refused()
+
+
+@pytest.mark.cell(6, seconds=40)
+@last_release
+async def test_agents_with_raft_keep_each_confirmed_key_and_a_lock(release):
+    confirmed = []
+
+    async def write_forever(agent):
+        while True:
+            key = f"load/{len(confirmed)}"
+            reply = await ask(agent.address, f"kv/{key}", b"1", user=NAMELESS)
+            assert reply.status == 200, reply.text
+            confirmed.append(key)
+
+    async def some_writes(writing):
+        goal = len(confirmed) + 20
+        await until(lambda: len(confirmed) > goal or writing.done())
+        assert not writing.done(), writing.exception()
+
+    async def has_all_voters(agent):
+        with suppress(AssertionError):  # it exits with 1 while a voter lags
+            rpc = f"--rpc-addr={agent.address.host} --rpc-auth-file={folder / 'rpc.key'}"
+            return "1 may fail" in await shell(f"gossip doctor {rpc}")
+
+    async with site() as (folder, network, keep):
+        agents = []
+        for number, name in enumerate("abc", 1):
+            options = f"--join={network.host(1)}", f"--raft={folder / name}/raft"
+            agents.append(agent := keep(Unit(name, network.host(number), folder, *options)))
+            agent.users = [str(NAMELESS)]
+            await agent.start_release(release)
+        await agents[0].says("kv/ready", b"1")
+        session = (await agents[0].says("session/create", {"Name": "job"})).json["ID"]
+        assert (await agents[0].says(f"kv/lock?acquire={session}", b"a")).json
+        await until(lambda: has_all_voters(agents[0]))
+        for agent, other in zip(agents, [*agents[1:], agents[0]], strict=True):
+            writing = asyncio.create_task(write_forever(other))
+            try:
+                await some_writes(writing)
+                await agent.restart(None)
+                await some_writes(writing)
+            finally:
+                writing.cancel()
+            await until(partial(has_all_voters, other))
+        for agent in agents:
+            assert {*(await agent.says("kv/load/?keys")).json} >= {*confirmed}
+            assert (await agent.says("kv/lock")).json[0]["Session"] == session

@@ -6,9 +6,12 @@ import pytest
 from click.testing import CliRunner
 
 import gossip
+from gossip._admin import context, doctor
+from gossip._admin.connectivity import examine
 from gossip.agent.config.merge_sources import load_settings
 from gossip.agent.lifecycle import Agent
 from gossip.cli.main import main
+from tests.agent.restartable_agent import RestartableAgent
 
 SERVER = {"bind": "0.0.0.0", "plaintext": True}
 ASKING = [
@@ -87,3 +90,27 @@ def test_validate_takes_the_option(tmp_path):
     for options, code in ([], 2), (["--data-dir", str(tmp_path / "data")], 0):
         assert CliRunner().invoke(main, ["validate", *options, str(tmp_path)]).exit_code == code
     assert not (tmp_path / "data").exists()
+
+
+def test_validate_says_that_an_agent_would_start_and_refuse_writes(tmp_path):
+    (tmp_path / "a.json").write_text(json.dumps(SERVER))
+    for options in [], ["--data-dir", "off"]:
+        result = CliRunner().invoke(main, ["validate", *options, str(tmp_path)])
+        assert (result.exit_code, "refuses to store" in result.output) == (0, not options)
+
+
+@pytest.mark.sockets(runs=1)
+async def test_the_log_and_doctor_report_refused_writes(tmp_path, caplog, monkeypatch):
+    async def findings():
+        found = doctor.problem_findings(await examine(agent.context, ()))
+        return [(it.code, it.level) for it in found if "--data-dir" in it.text]
+
+    async with RestartableAgent(tmp_path) as agent:
+        agent.context.lacks_data_dir = True
+        assert await findings() == []
+        for path, body in ("kv/color", b"blue"), ("agent/service/register", {"Name": "web"}):
+            assert (await agent.ask(path, body)).status == 500
+        assert caplog.text.count("has refused a write") == 1
+        assert await findings() == [("disk", "WARN")]
+        monkeypatch.setattr(context, "PROBLEM_SECONDS", -1)
+        assert await findings() == []

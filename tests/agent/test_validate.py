@@ -103,7 +103,7 @@ def test_the_options_that_its_messages_advise_are_accepted(tmp_path) -> None:
     for option in "--key-file", "--rpc-auth-file":
         assert option in runner.invoke(main, arguments).output
         arguments += [option, str(key)]
-    assert runner.invoke(main, arguments).output.strip() == NO_FAULT
+    assert runner.invoke(main, arguments).output.splitlines()[-1] == NO_FAULT
 
 
 @pytest.mark.parametrize(

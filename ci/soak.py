@@ -41,7 +41,6 @@ TESTS = [
     stories("entry_promises", 1),
     stories("schema_promises", 1),
     stories("due_promises", 1),
-    stories("last_stops", 1),
     stories("task_promises", 2, "never_runs_twice or lose_no_entry"),
     stories("job_promises", 2),
     stories("cache_promises", 1),

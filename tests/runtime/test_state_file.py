@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import asyncio
+import errno
 import os
 import socket
 import sqlite3
@@ -248,6 +249,23 @@ async def test_a_sole_node_does_not_start_empty_if_its_file_cannot_be_read(
             await (await serf_node("a", b, state=True, state_path=path).start()).close()
     async with serf_node("a", state=True, state_path=path) as a:
         assert dict(a.state.shared) == {"k": b"1"}
+
+
+async def test_a_sole_node_does_not_start_empty_on_a_disk_that_fails_each_call(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail_for_path(call: Any, name: object, *arguments: object, **options: object) -> Any:
+        if str(name) == str(path):
+            raise OSError(errno.EIO, "Input/output error")
+        return call(name, *arguments, **options)
+
+    path = tmp_path / "shared.db"
+    async with serf_node("a", state=True, state_path=path) as a:
+        a.state.shared["k"] = b"1"
+    for name in "stat", "utime", "open":
+        monkeypatch.setattr(os, name, partial(fail_for_path, getattr(os, name)))
+    with pytest.raises(gossip.ConfigError, match="repair that disk"):
+        await serf_node("a", state=True, state_path=path).start()
 
 
 async def test_files_that_were_emptied_are_named(

@@ -227,9 +227,10 @@ def test_workers_use_a_whole_backup_as_their_store(folder, tmp_path):
     assert rows(saved) == rows(folder)
 
 
-def test_a_worker_opens_a_backup_that_it_has_no_time_to_check(damaged, monkeypatch):
+def test_a_worker_opens_a_backup_that_it_has_no_time_to_check(damaged, monkeypatch, caplog):
     monkeypatch.setattr(limits, "BACKUP_CHECK_SECONDS", -1)
     assert [*map(len, rows(damaged))] == [3, 3]
+    assert "unchecked" in caplog.text
 
 
 def test_a_write_of_another_worker_during_the_check_is_no_damage(folder, tmp_path, monkeypatch):

@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import contextvars
 import os
+import queue
 import threading
 import time
 
@@ -79,6 +81,21 @@ def test_after_close_the_next_use_starts_a_new_node(node):
         nodes.append(node.get())
         node.close()
     assert nodes[0] is not nodes[1]
+
+
+async def test_apps_get_no_context_variable_of_the_hit_that_starts_them(node):
+    user, seen = contextvars.ContextVar("user", default=""), queue.SimpleQueue()
+    site = gossip.App("site")
+
+    @site.task()
+    async def task() -> None:
+        seen.put(user.get())
+        await asyncio.Event().wait()
+
+    node.add(site)
+    user.set("the user of a request")
+    assert await storage_from_string("async+gossip://", node=node).incr(KEY, 60) == 1
+    assert await asyncio.to_thread(seen.get, timeout=SECONDS_MAX) == ""
 
 
 def test_a_blocking_storage_refuses_a_node_on_the_loop_of_the_application(node):

@@ -29,7 +29,7 @@ def limits(node, name=""):
     return AsyncGossipStorage(f"async+gossip://{name}", node=node)
 
 
-REMEDIES = {rooms: 'channel="socketio"', groups: '"prefix": "asgi"', limits: "gossip://shop"}
+REMEDIES = {rooms: 'channel="socketio"', groups: '"prefix": "asgi"', limits: "gossip://shop-limits"}
 
 
 @asynccontextmanager

@@ -1,4 +1,4 @@
-"""Tasks with redis-py and a Redis server, and as the recipe shows them, and with websockets."""
+"""Tasks with redis-py and a Redis server, as the recipe shows them, and with websockets."""
 
 import asyncio
 import math

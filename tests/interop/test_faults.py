@@ -99,7 +99,7 @@ class Lab:
         options += (f"--join={self.cable.host('here', 1)}",) * (place != "here-1")
         inside = [*self.cable.inside(side), *before]
         rpc = f"--rpc-addr=127.0.0.1:{7000 + int(number)}"
-        starting = agent_in(inside, name or place, "--serf", *options, rpc=rpc)
+        starting = agent_in(inside, name or place, "--serf", "--data-dir=off", *options, rpc=rpc)
         return await self._stack.enter_async_context(starting)
 
     async def pool(self, *places: str, options=()) -> list[Agent]:
@@ -246,7 +246,7 @@ async def test_what_is_wrong_at_the_agent_itself() -> None:
         (folder / "cert").write_bytes(certificate())
         options = key_in(folder / "key"), f"--data-dir={folder}", f"--bind={host}:7946"
         options += f"--http={host}:8500", f"--http-cert-file={folder}/cert", f"--dns={host}:8600"
-        few, url = ["prlimit", "--nofile=128:"], f"https://{host}:8500/ui"
+        few, url = ["prlimit", "--nofile=128"], f"https://{host}:8500/ui"
         async with (
             agent_in(few, "a", *options, rpc=f"--rpc-addr={host}:7373") as a,
             AsyncExitStack() as clients,

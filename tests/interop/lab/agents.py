@@ -70,6 +70,7 @@ async def agent(
     joins = [f"--join={seed}" for seed in seeds]
     rpc = f"--rpc-addr=127.0.0.1:{7000 + number}"
     name, inside = f"{side}-{number}", cable.inside(side)
+    options = "--data-dir=off", *options
     async with agent_in(inside, name, place, *joins, *options, rpc=rpc) as started:
         yield started
 
@@ -80,7 +81,7 @@ async def agent_in(
 ) -> AsyncIterator[Agent]:
     """An agent in a network, which has told of its start. inside: what a command begins with that
     is to run there."""
-    command = [*inside, sys.executable, "-m", "gossip", "agent", f"--name={name}", "--data-dir=off"]
+    command = [*inside, sys.executable, "-m", "gossip", "agent", f"--name={name}"]
     command += ["--plaintext"] * (not any(each.startswith("--key-file") for each in options))
     async with process(*command, rpc, *options) as running:
         started = Agent(name, inside, rpc, running)

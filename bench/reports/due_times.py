@@ -29,6 +29,7 @@ from statistics import quantiles
 from typing import Any, NamedTuple
 
 import gossip
+from bench.support import children
 
 WAITING, BURST, SAMPLES, DAY = 100_000, 10_000, 1000, 86400.0
 SECONDS_MAX = 900
@@ -172,6 +173,7 @@ def measure(waiting: int = WAITING, store: str = "") -> list[dict[str, float]]:
 def main() -> None:
     from tests.support.postgres import Postgres
 
+    children.set_import_path()
     for waiting in map(int, sys.argv[1:] or [WAITING]):
         with Postgres() as server:
             stored = measure(waiting, server.url_of(server.new_database()))

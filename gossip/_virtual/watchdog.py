@@ -29,6 +29,7 @@ def watchdog(loop: Scheduler, seconds: float, fail: Callable[[NotSo], None]) -> 
         yield
         return
     ended, main = threading.Event(), threading.get_ident()
+    hooks: list[Callable[[sys.UnraisableHookArgs], object]] = []  # the one before an interrupt
 
     def watch() -> None:
         waits, quiet = loop.waits, 0
@@ -47,7 +48,16 @@ def watchdog(loop: Scheduler, seconds: float, fail: Callable[[NotSo], None]) -> 
         where = f" in the program of {process.host.name}" if process else ""
         stack = "".join(traceback.format_stack(frame, limit=12))
         fail(NotSo(f"the world was busy or blocked for {seconds:g} real seconds{where}:\n{stack}"))
+        if not hooks:
+            hooks.append(sys.unraisablehook)
+            sys.unraisablehook = report_unraisable
         raise Aborted
+
+    def report_unraisable(report: sys.UnraisableHookArgs) -> None:
+        """Python cannot raise out of a finalizer or a weakref callback. That does no harm here: the
+        test has failed already, and the signal comes again if the loop stays stuck."""
+        if report.exc_type is not Aborted or threading.get_ident() != main:
+            hooks[0](report)
 
     before = signal.signal(SIGNAL, interrupt)
     watcher = threading.Thread(target=watch, name="watchdog of a world", daemon=True)
@@ -58,6 +68,8 @@ def watchdog(loop: Scheduler, seconds: float, fail: Callable[[NotSo], None]) -> 
         ended.set()
         watcher.join()
         signal.signal(SIGNAL, before or signal.SIG_DFL)
+        if hooks:
+            sys.unraisablehook = hooks[0]
 
 
 def _in_debugger(frame: FrameType | None) -> bool:

@@ -269,6 +269,30 @@ def test_a_limit_in_real_time_shows_where_the_world_is_stuck(program, shown):
         play(program, stuck_after=0.3)
 
 
+@pytest.mark.parametrize("then", [spins, blocks])
+@pytest.mark.timed
+def test_a_limit_in_real_time_may_interrupt_a_finalizer(then, monkeypatch):
+    class Stuck:
+        def __del__(self):
+            compute()
+
+    class Broken:
+        def __del__(self):
+            raise KeyError("bug")
+
+    async def program(name):
+        Stuck()
+        Broken()
+        await then(name)
+
+    reported = []
+    monkeypatch.setattr(sys, "unraisablehook", hook := lambda it: reported.append(it.exc_type))
+    with pytest.raises(NotSo, match=r"(?s)busy or blocked for 0.3 real seconds.*in __del__"):
+        play(program, stuck_after=0.3)
+    assert reported == [KeyError]
+    assert sys.unraisablehook is hook
+
+
 def test_the_limit_in_real_time_may_be_infinite_but_not_zero():
     play(forever, stuck_after=math.inf)
     with pytest.raises(gossip.ArgumentError, match="stuck_after must be positive"):

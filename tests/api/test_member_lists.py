@@ -9,6 +9,7 @@ import pytest
 
 import gossip
 from gossip._runtime.handles import member_lists
+from gossip._serf.query_arguments import QueryParams
 from gossip._util.answering import share_work
 from tests.support.call_counts import python_calls
 from tests.support.invented_members import QUIET, alive, random_claim, receive
@@ -27,9 +28,10 @@ def fresh_alive(node, tags):
     return [one for one in up if tags.items() <= one.tags.items()]
 
 
-@pytest.mark.parametrize("seed", range(3))
-async def test_random_changes_give_what_the_core_has(seed, monkeypatch):
-    monkeypatch.setattr(member_lists, "LISTS_MAX", 3)
+@pytest.mark.parametrize(("seed", "scanned"), [(0, 256), (1, 1), (2, 1)])
+async def test_random_changes_give_what_the_core_has(seed, scanned, monkeypatch):
+    monkeypatch.setattr(member_lists, "LISTS_MAX", 3 + 2 * seed)
+    monkeypatch.setattr(member_lists, "SCAN_MAX", scanned)
     rng, statuses = random.Random(seed), set()
     async with serf_node("a", **QUIET) as node:
         for step in range(1, 300):
@@ -47,6 +49,44 @@ async def test_random_changes_give_what_the_core_has(seed, monkeypatch):
             statuses |= {one.status for one in fresh(node)}
         await node.close()
     assert statuses == set(gossip.Status)
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_a_repeated_query_awaits_the_rows_that_its_members_have_now(seed, monkeypatch):
+    monkeypatch.setattr(member_lists, "SCAN_MAX", 1)
+    rng, rows_of_names = random.Random(seed), set()
+    async with serf_node("a", **QUIET) as node:
+        layer = node._driver.layer
+        for step in range(1, 500):
+            receive(node, random_claim(rng, 12, step))
+            for one in fresh(node):
+                if one.status in ("failed", "left"):  # frees its row for the next that joins
+                    layer.serf.force_leave(one.name.encode(), True, layer.now())
+            filters, tags = rng.choice(
+                [
+                    ({"exactly": {"role": "web"}}, {"role": "web"}),
+                    ({"tags": {"role": "^d"}}, {"role": "db"}),
+                    ({"tags": {"role": "^d"}, "exactly": {"zone": "x"}}, FILTERS[2]),
+                ]
+            )
+            members, rows = layer.matching(QueryParams("q", b"", **filters))
+            assert members == fresh_alive(node, tags)
+            assert rows == layer.rows_of(members)
+            rows_of_names |= {*zip((one.name for one in members), rows, strict=True)}
+        await node.close()
+    assert len(rows_of_names) > len(dict(rows_of_names)), "some members have had several rows"
+
+
+async def test_a_new_filter_reads_the_tags_of_few_members():
+    async with serf_node("a", **QUIET) as node:
+        receive(node, *(alive(n, role="web", id=str(n)) for n in range(1000)))
+        node.alive(role="web", id="0")
+        earlier = node.members()
+        receive(node, alive(0, 2, role="web", id="7"))
+        assert [one.name for one in node.alive(role="web", id="7")] == ["m0", "m7"]
+        assert len(node._lists.candidates({"role": "web", "id": "7"}, node.members())) < 30
+        assert node._lists.select_alive({"id": "0"}, earlier) == [earlier[1]]
+        await node.close()
 
 
 async def test_a_memberlist_gives_what_the_core_has():

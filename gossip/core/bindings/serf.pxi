@@ -105,15 +105,31 @@ cdef class Serf:
 
     # --- queries ---
 
+    def rows_of(self, names):
+        cdef list encoded = []
+        cdef list rows = []
+        cdef slice_t view
+        cdef const serf_member_t* member
+        cdef uint32_t row
+        from array import array  # here, because `import gossip` must not load it
+        for name in names:
+            view = view_of_name(name, encoded)
+            self.swim._acquire()
+            member = serf_find(&self.serf.table, view)
+            row = NONE if member == NULL else member.number
+            self.swim._release()
+            rows.append(row)
+        return array("I", rows)
+
     def query(self, bytes name not None, payload, int64_t now, *, nodes=(), tags=(),
               bint ack=False, bint no_broadcast=False, relay_factor=0, int64_t timeout_ns=0,
-              awaited=None, bint acks_answer=False, bint patient=False):
+              bytes awaited=None, bint acks_answer=False, bint patient=False):
         cdef query_t query
         cdef bytes filters = encode_filters(nodes, tags)
-        cdef list names = [bytes(node) for node in (nodes if awaited is None else awaited)]
-        cdef bint everybody = awaited is None and not names
         if not 0 <= relay_factor <= RELAY_FACTOR_MAX:
             raise ValueError(f"relay_factor: {relay_factor}, not within 0 to {RELAY_FACTOR_MAX}")
+        if awaited is None and nodes:
+            awaited = bytes(self.rows_of([name_text(view_of(node)) for node in nodes]))
         memset(&query, 0, sizeof(query))
         query.name = view_of(name)
         query.payload = view_or_nil(payload)
@@ -121,39 +137,29 @@ cdef class Serf:
         query.flags = (QUERY_ACK if ack else 0) | (QUERY_NO_BROADCAST if no_broadcast else 0)
         query.relay_factor = relay_factor
         query.timeout_ns = timeout_ns
-        return self._ask(&query, names, everybody, acks_answer, patient, now)
+        return self._ask(&query, awaited, acks_answer, patient, now)
 
-    cdef tuple _ask(self, query_t* query, list names, bint everybody, bint acks_answer,
-                    bint patient, int64_t now):
-        """Sends the query. `names` are the members whose responses it waits for."""
+    cdef tuple _ask(self, query_t* query, bytes awaited, bint acks_answer, bint patient,
+                    int64_t now):
         cdef uint8_t[QUERY_BYTES_MAX + 2 * SERF_HEAD_BYTES] bytes_
         cdef writer_t writer = writer_of(bytes_, QUERY_BYTES_MAX + 2 * SERF_HEAD_BYTES)
-        cdef uint32_t count = <uint32_t>len(names), i
-        cdef slice_t* views = <slice_t*>malloc((count + 1) * sizeof(slice_t))
+        cdef slice_t rows = view_or_nil(awaited)
         cdef int64_t limit = self.serf.settings.query_size_limit
         cdef int64_t room, size, deadline_ns
         cdef local_query_t* asked = NULL
-        cdef swim_t* s
-        if views == NULL:
-            raise MemoryError()
-        try:
-            for i in range(count):
-                views[i] = view_of(names[i])
-            s = self.swim._enter(now)
-            serf_fill_query(s, query)
-            message_encode(&QUERY, &writer, query)
-            size = UINT32_MAX if writer.full else writer_len(&writer)
-            room = gossip_capacity(s) - USER_PART_BYTES
-            deadline_ns = serf_deadline(s, query.timeout_ns)
-            if size <= limit and size <= room:
-                asked = local_query_start(s, query, deadline_ns)
-                if asked != NULL:
-                    asked.patient = patient
-                    serf_send_query(s, asked, writer_slice(&writer), views, count, everybody,
-                                    acks_answer)
-            self.swim._release()
-        finally:
-            free(views)
+        cdef swim_t* s = self.swim._enter(now)
+        serf_fill_query(s, query)
+        message_encode(&QUERY, &writer, query)
+        size = UINT32_MAX if writer.full else writer_len(&writer)
+        room = gossip_capacity(s) - USER_PART_BYTES
+        deadline_ns = serf_deadline(s, query.timeout_ns)
+        if size <= limit and size <= room:
+            asked = local_query_start(s, query, deadline_ns)
+            if asked != NULL:
+                asked.patient = patient
+                serf_send_query(s, asked, writer_slice(&writer), <const uint32_t*>rows.ptr,
+                                rows.len // sizeof(uint32_t), awaited is None, acks_answer)
+        self.swim._release()
         if size > limit:
             raise ValueError(f"query exceeds limit of {limit} bytes")
         if size > room:

@@ -5,6 +5,7 @@ from functools import lru_cache
 
 cdef extern from "Python.h":
     str PyUnicode_DecodeUTF8(const char* data, Py_ssize_t size, const char* errors)
+    const char* PyUnicode_AsUTF8AndSize(object text, Py_ssize_t* size) except NULL
 
 # Members whose values differ still have the same names of tags, and share these strings.
 cdef object shared_name = lru_cache(maxsize=256)(str)
@@ -13,6 +14,18 @@ cdef object shared_name = lru_cache(maxsize=256)(str)
 cdef inline str name_text(slice_t view):
     """Bytes that are not UTF-8 become surrogate escapes."""
     return PyUnicode_DecodeUTF8(<const char*>view.ptr, view.len, b"surrogateescape")
+
+
+cdef slice_t view_of_name(name, list kept) except *:
+    """The inverse of `name_text`. The view is valid as long as `name` and `kept` exist."""
+    cdef Py_ssize_t size = 0
+    cdef const char* data
+    try:
+        data = PyUnicode_AsUTF8AndSize(name, &size)
+    except UnicodeEncodeError:
+        kept.append(name.encode("utf-8", "surrogateescape"))
+        return view_of(kept[len(kept) - 1])
+    return slice_of(<const uint8_t*>data, <uint32_t>size)
 
 
 cdef str read_tag_text(cursor_t* c):

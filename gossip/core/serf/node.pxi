@@ -108,6 +108,8 @@ cdef struct local_query_t:
     bint awaits_all  # await all members present at the start, not just named ones
     uint32_t serial                 # members with a higher serial joined later and are not awaited
     uint32_t awaited                # how many members the query still waits for
+    uint32_t rows                   # of the member table, at the start
+    uint8_t* awaited_rows           # a bit for each of them; unused with `awaits_all`
     uint32_t voters_max
     map_t votes
     pages_t voters

@@ -368,7 +368,7 @@ cdef void serf_fill_query(swim_t* s, query_t* query) noexcept nogil:
         query.timeout_ns = serf_query_timeout_ns(s)
 
 
-cdef void serf_send_query(swim_t* s, local_query_t* asked, slice_t message, const slice_t* awaited,
+cdef void serf_send_query(swim_t* s, local_query_t* asked, slice_t message, const uint32_t* awaited,
                    uint32_t count, bint everybody, bint acks_answer) noexcept nogil:
     """Send a query of this node. The query can end during this call, which frees `asked`, so do not
     use that pointer afterward."""

@@ -3,9 +3,8 @@
 # is gone or is silent.
 
 cdef enum ResponderFlag:
-    RESPONDER_AWAITED = 1               # the query still waits for this member
-    RESPONDER_ACKED = 2
-    RESPONDER_RESPONDED = 4
+    RESPONDER_ACKED = 1
+    RESPONDER_RESPONDED = 2
 
 
 cdef inline uint64_t local_query_hash(uint64_t ltime) noexcept nogil:
@@ -34,7 +33,7 @@ cdef local_query_t* local_query_start(swim_t* s, const query_t* query,
     cdef serf_t* serf = serf_of(s)
     cdef local_query_t* asked = NULL
     if serf.running_count < QUERIES_ASKED_MAX and map_reserve(&serf.asked):
-        asked = <local_query_t*>calloc(1, sizeof(local_query_t))
+        asked = <local_query_t*>calloc(1, sizeof(local_query_t) + serf.table.used // 8 + 1)
     if asked == NULL:
         return NULL
     asked.timer = timers_arm(&s.timers, TIMER_QUERY, query.ltime, deadline_ns)
@@ -45,6 +44,8 @@ cdef local_query_t* local_query_start(swim_t* s, const query_t* query,
     asked.id = query.id
     asked.wants_acks = query.flags & QUERY_ACK != 0
     asked.serial = serf.table.serial
+    asked.rows = serf.table.used
+    asked.awaited_rows = <uint8_t*>(asked + 1)
     asked.voters_max = serf.table.count + VOTERS_EXTRA_MAX
     map_init(&asked.votes)
     pages_init(&asked.voters, sizeof(responder_t))
@@ -126,15 +127,24 @@ cdef void local_query_await_all(swim_t* s, local_query_t* asked) noexcept nogil:
     asked.awaited = table.counts[STATUS_ALIVE] + table.counts[STATUS_LEAVING]
 
 
-cdef void local_query_await(swim_t* s, local_query_t* asked, slice_t name) noexcept nogil:
-    """Await this member, if it is present."""
-    cdef serf_member_t* member = serf_find(&serf_of(s).table, name)
-    cdef responder_t* voter
-    if member == NULL or not serf_is_present(member):
+cdef bint local_query_awaits(const local_query_t* asked,
+                             const serf_member_t* member) noexcept nogil:
+    """Whether the query waits for this member, which has not responded yet and may be NULL."""
+    if member == NULL:
+        return False
+    if asked.awaits_all:
+        return serf_is_present(member) and member.serial <= asked.serial
+    return (member.number < asked.rows
+            and asked.awaited_rows[member.number // 8] & 1 << member.number % 8 != 0)
+
+
+cdef void local_query_await(swim_t* s, local_query_t* asked, uint32_t row) noexcept nogil:
+    """Await the member in this row, if there is one and it is present."""
+    if row >= asked.rows:
         return
-    voter = local_query_responder(s, asked, name, True)
-    if voter != NULL and not voter.flags & RESPONDER_AWAITED:
-        voter.flags |= RESPONDER_AWAITED
+    cdef const serf_member_t* member = serf_row(&serf_of(s).table, row)
+    if serf_is_present(member) and not local_query_awaits(asked, member):
+        asked.awaited_rows[row // 8] |= 1 << row % 8
         asked.awaited += 1
 
 
@@ -147,14 +157,6 @@ cdef inline bint has_responded(const local_query_t* asked, const responder_t* vo
     elif asked.wants_acks:
         wanted |= RESPONDER_ACKED
     return voter.flags & wanted == wanted
-
-
-cdef bint local_query_awaits(local_query_t* asked, responder_t* voter,
-                       const serf_member_t* member) noexcept nogil:
-    """Whether the query waits for this member, which has not responded yet. `voter` may be NULL."""
-    if not asked.awaits_all:
-        return voter != NULL and voter.flags & RESPONDER_AWAITED != 0
-    return member != NULL and serf_is_present(member) and member.serial <= asked.serial
 
 
 cdef bint awaits_only_silent(swim_t* s, local_query_t* asked) noexcept nogil:
@@ -172,7 +174,7 @@ cdef bint awaits_only_silent(swim_t* s, local_query_t* asked) noexcept nogil:
             name = identity_name(row_at(s, case.row).identity)
             voter = local_query_responder(s, asked, name, False)
             silent += ((voter == NULL or not has_responded(asked, voter))
-                       and local_query_awaits(asked, voter, serf_find(&serf_of(s).table, name)))
+                       and local_query_awaits(asked, serf_find(&serf_of(s).table, name)))
             s.work -= WORK_ROW
         case = case.next
     return silent >= asked.awaited
@@ -190,10 +192,10 @@ cdef void local_query_skip_silent(swim_t* s) noexcept nogil:
 
 
 cdef void local_query_stop_awaiting(swim_t* s, local_query_t* asked,
-                                    responder_t* voter) noexcept nogil:
+                                    const serf_member_t* member) noexcept nogil:
     """Stop waiting for one member. This may end the query and free it."""
-    if voter != NULL:
-        voter.flags &= ~<uint8_t>RESPONDER_AWAITED
+    if not asked.awaits_all:
+        asked.awaited_rows[member.number // 8] &= ~(1 << member.number % 8)
     asked.awaited -= 1
     if asked.awaited == 0 or awaits_only_silent(s, asked):
         local_query_end(s, asked, True)
@@ -210,9 +212,9 @@ cdef void local_query_member_gone(swim_t* s, local_query_t* asked,
     if asked.awaits_all:
         awaited = member.serial <= asked.serial
     else:
-        awaited = local_query_awaits(asked, voter, member)
+        awaited = local_query_awaits(asked, member)
     if awaited:
-        local_query_stop_awaiting(s, asked, voter)
+        local_query_stop_awaiting(s, asked, member)
 
 
 cdef void local_query_handle_response(swim_t* s, const response_t* response,
@@ -223,6 +225,7 @@ cdef void local_query_handle_response(swim_t* s, const response_t* response,
     cdef bint ack = response.flags & RESPONSE_ACK != 0
     cdef uint8_t flag = RESPONDER_ACKED if ack else RESPONDER_RESPONDED
     cdef responder_t* voter
+    cdef const serf_member_t* member
     cdef bint complete
     cdef event_t event = event_of(EVENT_QUERY_ACK if ack else EVENT_QUERY_RESPONSE)
     if asked == NULL or asked.id != response.id or (ack and not asked.wants_acks):
@@ -240,9 +243,10 @@ cdef void local_query_handle_response(swim_t* s, const response_t* response,
     serf.stats[SERF_REPLIES] += 1
     event.fields.reply.query = asked.id
     events_push(&s.events, &event, body)
-    if complete and local_query_awaits(asked, voter, serf_find(&serf.table, response.from_)):
+    member = serf_find(&serf.table, response.from_) if complete else NULL
+    if local_query_awaits(asked, member):
         asked.answered = True
-        local_query_stop_awaiting(s, asked, voter)
+        local_query_stop_awaiting(s, asked, member)
 
 
 cdef void local_query_skip_self(swim_t* s, uint64_t ltime) noexcept nogil:
@@ -250,13 +254,13 @@ cdef void local_query_skip_self(swim_t* s, uint64_t ltime) noexcept nogil:
     cdef serf_t* serf = serf_of(s)
     cdef slice_t own = identity_name(s.identity)
     cdef local_query_t* asked = local_query_find(serf, ltime)
+    cdef const serf_member_t* member = serf_find(&serf.table, own)
     cdef responder_t* voter
     if asked == NULL:
         return
     voter = local_query_responder(s, asked, own, True)
-    if voter == NULL or has_responded(asked, voter) or not local_query_awaits(
-            asked, voter, serf_find(&serf.table, own)):
+    if voter == NULL or has_responded(asked, voter) or not local_query_awaits(asked, member):
         return
     voter.flags |= RESPONDER_ACKED if asked.acks_answer else RESPONDER_RESPONDED
     if has_responded(asked, voter):
-        local_query_stop_awaiting(s, asked, voter)
+        local_query_stop_awaiting(s, asked, member)

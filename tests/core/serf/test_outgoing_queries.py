@@ -193,6 +193,21 @@ def test_with_nodes_only_those_are_waited_for_and_only_if_they_are_there() -> No
     assert ends(solo) == [True]
 
 
+def test_each_named_member_is_waited_for_once_and_no_other() -> None:
+    solo = started(20)
+    solo.hear(wire.alive(b"\xff", bytes((10, 0, 9, 9)), 7946, 1, vsn=wire.SERF_VSN))
+    named = [b"peer-%d" % number for number in (0, 6, 7, 8, 15, 19)]
+    query = ask(solo, nodes=[*named, b"\xff"])
+    late = [solo.member(f"late-{number}").name for number in range(20)]
+    solo.hear(wire.dead(b"peer-7", 1, b"somebody"))
+    solo.hear(wire.alive(b"peer-7", bytes((10, 0, 1, 8)), 7946, 5, vsn=wire.SERF_VSN))
+    assert wire_serf.status(solo, b"peer-7") == "alive"
+    answer(solo, query, *late, *(b"peer-%d" % number for number in range(20)))
+    assert not ends(solo)
+    answer(solo, query, b"\xff")
+    assert ends(solo) == [True]
+
+
 def test_a_query_for_nobody_who_is_there_is_over_at_once() -> None:
     solo = started(1)
     ask(solo, nodes=[b"nobody"])
@@ -201,7 +216,7 @@ def test_a_query_for_nobody_who_is_there_is_over_at_once() -> None:
 
 def test_the_caller_may_say_who_is_awaited() -> None:
     solo = started(2)
-    query = ask(solo, tags=[(b"role", b"web")], awaited=[b"peer-1"])
+    query = ask(solo, tags=[(b"role", b"web")], awaited=bytes(solo.serf.rows_of(["peer-1"])))
     answer(solo, query, b"peer-0")
     assert not ends(solo)
     answer(solo, query, b"peer-1")

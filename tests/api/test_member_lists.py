@@ -66,6 +66,7 @@ async def test_a_repeated_query_awaits_the_rows_that_its_members_have_now(seed, 
                 [
                     ({"exactly": {"role": "web"}}, {"role": "web"}),
                     ({"tags": {"role": "^d"}}, {"role": "db"}),
+                    ({"tags": {"role": "^w"}}, {"role": "web"}),
                     ({"tags": {"role": "^d"}, "exactly": {"zone": "x"}}, FILTERS[2]),
                 ]
             )

@@ -106,7 +106,8 @@ cdef responder_t* local_query_responder(swim_t* s, local_query_t* asked, slice_t
         entry = entry.next
     if not make:
         return NULL
-    if at == asked.voters_max:
+    # Members that joined since the start must not crowd out those that the query waits for.
+    if at >= asked.voters_max and not local_query_awaits(asked, serf_find(&serf_of(s).table, name)):
         count_drop(s, DROP_VOTERS_FULL)
         return NULL
     if not (map_reserve(&asked.votes)

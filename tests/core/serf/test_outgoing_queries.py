@@ -309,3 +309,12 @@ def test_names_that_answer_one_query_are_bounded_by_the_pool() -> None:
         wire_serf.hear(solo, *(wire_serf.response(ltime, id_, name, b"") for name in names))
     assert len(heard(solo)) == 3 + 64
     assert solo.dropped("voters_full") == 500 - 67
+
+
+def test_an_awaited_member_is_heard_after_too_many_other_names() -> None:
+    solo = started(2)
+    query = ask(solo, tags=[(b"role", b"web")], awaited=bytes(solo.serf.rows_of(["peer-1"])))
+    answer(solo, query, *(b"name-%d" % number for number in range(70)))
+    assert not ends(solo)
+    answer(solo, query, b"peer-1")
+    assert ends(solo) == [True]

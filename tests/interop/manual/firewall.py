@@ -100,7 +100,8 @@ class Host:
     async def boot_while_cut_off(self):
         await self.machine.run(f"nft '{CUT}'")
         await self.boot()
-        await self.programs[1].says("db may not call db: not synced yet")
+        await self.programs[0].says("not synced yet")
+        await self.programs[1].says("db may not call db: no rule allows it")
         await self.machine.until(f"{API}/health/service/api", "not synced yet", code=22)
         await self.machine.run("nft delete table ip cut")
 

@@ -11,13 +11,14 @@ import pytest
 from tests.support.processes import need
 
 # Each adapter, with the methods that it adds. `flush` and the groups are optional in Channels.
+# The oldest `limits` lacks `clear_sliding_window`, and calls `clear` instead.
 ADAPTERS = {
     "socketio.AsyncGossipManager": "start close",
     "socketio.GossipManager": "start close",
     "channels.GossipChannelLayer": "close serialize deserialize _change_group _encode "
     "send receive new_channel flush group_add group_discard group_send",
-    "limits.GossipStorage": "_take",
-    "limits.AsyncGossipStorage": "_take",
+    "limits.GossipStorage": "_take clear_sliding_window",
+    "limits.AsyncGossipStorage": "_take clear_sliding_window",
     "requests.Adapter": "_send",
     "requests._EndpointAdapter": "",
     "_urllib3_connections._Connection": "",

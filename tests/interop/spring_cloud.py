@@ -107,6 +107,8 @@ async def scenario(stack, version, agent, shop, host, folder):
     else:
         await shop.start(version, agent, folder)
         services = await start_worker(stack, host, agent)
+        # Spring ignores a change until it is ready, which is a moment after "Started".
+        await until(lambda: services.find("shop", passing=True))
         await set_color(agent, b"red")
     await until(lambda: services.find("shop", passing=True))
     session = aiohttp.ClientSession(middlewares=[middleware(services)], raise_for_status=True)

@@ -69,6 +69,7 @@ def test_a_hidden_use_is_found(line):
 
 @pytest.mark.parametrize("package", sorted({p.split("/")[1] for p in UPPER} - {"__main__.py"}))
 def test_ruff_refuses_a_private_attribute(package):
+    pytest.importorskip("ruff", reason="needs the extra `dev`")
     command = sys.executable, "-m", "ruff", "check", "--stdin-filename", f"gossip/{package}/new.py"
     root = Path(__file__).parents[2]
     done = subprocess.run(command, input="int._x", cwd=root, capture_output=True, text=True)

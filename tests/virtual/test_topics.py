@@ -313,6 +313,8 @@ async def test_on_gap_is_called_again_after_a_timeout_that_follows_a_failed_task
 
     async def reload():
         calls.append(True)
+        if len(calls) > 1:
+            return
         async with asyncio.timeout(10):
             try:
                 async with asyncio.TaskGroup() as group:
@@ -324,9 +326,10 @@ async def test_on_gap_is_called_again_after_a_timeout_that_follows_a_failed_task
         news.publish(b"old")
         news.publish(b"new")
         await asyncio.sleep(pause)
+        before = len(calls)  # from Python 3.13 on, the timeout is an error, and repeats the call
         news.publish(b"newer")
         await asyncio.sleep(20)
-        assert len(calls) == 2
+        assert len(calls) == before + 1
 
 
 @gossip.sim.test(seeds=1)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 
 import gossip
-from gossip._runtime.handles import member_lists
+from gossip._runtime.handles import member_lists, sorted_members
 from gossip._serf.query_arguments import QueryParams
 from gossip._util.answering import share_work
 from tests.support.call_counts import python_calls
@@ -32,6 +33,7 @@ def fresh_alive(node, tags):
 async def test_random_changes_give_what_the_core_has(seed, scanned, monkeypatch):
     monkeypatch.setattr(member_lists, "LISTS_MAX", 3 + 2 * seed)
     monkeypatch.setattr(member_lists, "SCAN_MAX", scanned)
+    monkeypatch.setattr(sorted_members, "CHUNK", scanned)
     rng, statuses = random.Random(seed), set()
     async with serf_node("a", **QUIET) as node:
         for step in range(1, 300):
@@ -117,6 +119,7 @@ async def test_one_change_makes_one_member_and_too_many_for_the_log_lose_nothing
 @pytest.mark.parametrize("recent", [2, 1024])
 async def test_a_ring_and_its_changes_equal_those_of_a_new_ring(recent, monkeypatch):
     monkeypatch.setattr("gossip._runtime.handles.ring_members.RECENT_MAX", recent)
+    monkeypatch.setattr(sorted_members, "CHUNK", 2)
     rng = random.Random(recent)
     async with serf_node("a", tags={"role": "web"}, **QUIET) as node:
         ring = gossip.Ring(node, role="web")
@@ -129,7 +132,7 @@ async def test_a_ring_and_its_changes_equal_those_of_a_new_ring(recent, monkeypa
             assert [one.name for one in ring.members()] == names
             for key in ("k", "user:1", "user:2"):
                 assert ring.owner(key).name == new.owner(key).name == ring.replicas(key, 2)[0].name
-            known = {one.name for one in before.members}
+            known = {one.name for one in before.as_tuple}
             if change := ring._diff(before, ring._current()):
                 known -= {one.name for one in change.left}
                 known |= {one.name for one in change.joined}
@@ -196,3 +199,63 @@ async def test_an_event_reaches_its_reader_past_all_that_has_no_use_for_it():
             await events.get()
         assert "EventLog.report" not in called
         await node.close()
+
+
+async def test_a_query_for_named_members_matches_its_tags_against_those_alone(monkeypatch):
+    async with serf_node("a", **QUIET) as node:
+        layer, matched = node._driver.layer, []
+        receive(node, *(alive(n, role="web" if n < 90 else "db", id=str(n)) for n in range(100)))
+        select = layer.select_by_patterns
+        monkeypatch.setattr(
+            layer, "select_by_patterns", lambda *both: matched.extend(both[1]) or select(*both)
+        )
+        names = "m17", "m12", "m12", "m20", "m91", "unknown"
+        call = QueryParams("q", b"", nodes=names, tags={"id": "1"}, exactly={"role": "web"})
+        members, rows = layer._awaited(call)
+        assert [one.name for one in members] == ["m12", "m17"]
+        assert rows == layer.rows_of(members).tobytes()
+        assert [one.name for one in matched] == ["m12", "m17", "m20"]
+        await node.close()
+
+
+async def test_a_small_answer_after_a_change_does_not_list_all_members(monkeypatch):
+    async with serf_node("a", **QUIET) as node:
+        receive(node, *(alive(n, id=str(n)) for n in range(20)))
+        await until(lambda: not node._driver.core.waiting, every=0)
+        ring = gossip.Ring(node)
+        owner, _ = ring.owner("k"), node.answering(id="7")
+        monkeypatch.delattr(sorted_members.SortedMembers, "as_list")
+        receive(node, alive(3, 2, id="7"))
+        await until(lambda: not node._driver.core.waiting, every=0)
+        assert [one.name for one in node.answering(id="7")] == ["m3", "m7"]
+        assert ring.owner("k").name == ring.replicas("k", 3)[0].name == owner.name
+        monkeypatch.undo()
+        await node.close()
+
+
+@pytest.mark.parametrize("chunk", [1, 2, 5])
+def test_sorted_members_equal_a_sorted_list_and_a_change_leaves_the_original(chunk, monkeypatch):
+    monkeypatch.setattr(sorted_members, "CHUNK", chunk)
+    rng, names = random.Random(chunk), [f"m{number}" for number in range(40)]
+    model = {name: SimpleNamespace(name=name) for name in rng.sample(names, 20)}
+    members, sizes = sorted_members.SortedMembers.of([*model.values()]), set()
+    for step in range(600):
+        changed = rng.sample(names, rng.choice([0, 1, 1, 3, 15]))
+        before, listed = members, members.as_list().copy()
+        for name in changed:
+            model.pop(name, None)
+            if rng.random() < (0, 1, 0.5)[step // 100 % 3]:
+                model[name] = SimpleNamespace(name=name, step=step)
+        members, assignments = members.replaced(changed, model.get)
+        expected = [model[each] for each in sorted(model)]
+        assert members.as_list() == [*map(members.at, range(len(model)))] == expected
+        for name in rng.sample(names, 5):
+            at = sorted_members.locate(expected, name)
+            assert members.find(name) == (expected[at], at)
+        assert [*map(before.at, range(len(listed)))] == listed
+        for at, found in assignments:
+            listed[at] = found
+        assert listed == expected
+        assert max(map(len, members._chunks)) < 2 * chunk
+        sizes.add(len(model))
+    assert {0, len(names)} <= sizes

@@ -218,6 +218,19 @@ async def test_a_query_for_named_members_matches_its_tags_against_those_alone(mo
         await node.close()
 
 
+async def test_a_query_for_many_named_members_converts_none_of_them_again():
+    async with serf_node("a", **QUIET) as node:
+        receive(node, *(alive(n, role="web" if n < 90 else "db") for n in range(100)))
+        web = node.alive(role="web")
+        names = tuple(f"m{number}" for number in range(10, 200))
+        call = QueryParams("q", b"", nodes=names, exactly={"role": "web"})
+        members, rows = node._driver.layer._awaited(call)
+        assert [*map(id, members)] == [id(one) for one in web if one.name in names]
+        assert len(members) == 80
+        assert rows == node._driver.layer.rows_of(members).tobytes()
+        await node.close()
+
+
 async def test_a_small_answer_after_a_change_does_not_list_all_members(monkeypatch):
     async with serf_node("a", **QUIET) as node:
         receive(node, *(alive(n, id=str(n)) for n in range(20)))

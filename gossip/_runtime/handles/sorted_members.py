@@ -2,7 +2,7 @@
 
 Copying a plain list updates the reference count of each member, and so does freeing the old one.
 Among 10,000 members, which are not in the processor's cache, that takes up to 0.3 ms. So the
-members are kept in chunks, and a changed copy shares all but one of them with the original.
+members are kept in chunks, and a changed copy shares the unchanged chunks with the original.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from operator import attrgetter, iadd
 from gossip.members import Member
 
 CHUNK = 256
-"""The number of members in a new chunk. A chunk is split when it has twice as many."""
+"""The number of members in a new chunk. A chunk is split when it has twice as many. Small chunks
+are not merged: they only make a change a few microseconds slower."""
 
 name_of: Callable[[Member], str] = attrgetter("name")
 
@@ -67,8 +68,8 @@ class SortedMembers:
     def replaced(
         self, names: Iterable[str], current: Callable[[str], Member | None]
     ) -> tuple[SortedMembers, list[tuple[slice, list[Member]]]]:
-        """A copy with the `current` member of each of these distinct names, or without one. Also
-        returns the assignments that would make the same changes in a plain list."""
+        """A copy with the `current` member of each of these distinct names; None removes it. Also
+        returns the assignments that, in their order, make the same changes in a plain list."""
         edited: dict[int, list[Member]] = {}
         assignments = []
         for name in sorted(names, reverse=True):  # so that no change moves the place of a later one
@@ -79,7 +80,7 @@ class SortedMembers:
             edited[number][within] = found = [] if member is None else [member]
             assignments.append((at, found))
         chunks = self._chunks.copy()
-        for number, chunk in edited.items():
+        for number, chunk in edited.items():  # again from the last to the first
             fits = 0 < len(chunk) < 2 * CHUNK
             chunks[number : number + 1] = [chunk] if fits else _chunks_of(chunk)
         return SortedMembers(chunks), assignments

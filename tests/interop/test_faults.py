@@ -52,7 +52,8 @@ async def says(at: Agent, command: str, pattern: str, but_not: str = BLAME) -> N
 async def shows(at: Agent, *patterns: str, url: str = PAGE, after_each=()) -> None:
     """after_each: what happens when the page, which stays open, has shown each pattern."""
     if WITH_PAGE:
-        look = "env", f"PYTHONPATH={ROOT}", sys.executable, "-Pm", "tests.interop.lab.look"
+        paths = os.pathsep.join([os.environ["PYTHONPATH"], str(ROOT)])  # the built package first
+        look = "env", f"PYTHONPATH={paths}", sys.executable, "-Pm", "tests.interop.lab.look"
         async with _one_browser, process(*at.inside, *look, url, *patterns) as looking:
             for action in after_each:
                 await looking.stdout.readline()

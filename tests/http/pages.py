@@ -23,7 +23,7 @@ def needs(program, name):
     return pytest.mark.skipif(program is None and not REQUIRED, reason=f"needs {name}")
 
 
-IN_CHROMIUM = [pytest.mark.slow, needs(CHROMIUM, "chromium")]
+NEEDS_CHROMIUM = needs(CHROMIUM, "chromium")
 
 
 @asynccontextmanager

@@ -128,6 +128,7 @@ async def test_a_deploy_in_waves_needs_no_scan(world, scanners, tickets):
     assert times <= 3
     assert 0 < len(tickets) <= SIZE * SIZE, "each new worker reads each ticket once"
     assert scanners == []
+    assert model.rows_read <= 8 * len(KEYS)
 
 
 @once

@@ -9,9 +9,10 @@ import pytest
 import gossip
 import gossip.sim
 from gossip._app import limits
-from gossip._store.model import model_at
-from tests.app.counters import KEYS, URL, count, counter, each_is, entries
+from gossip._store.model import ModelEngine, model_at
+from tests.app.counters import KEYS, SPACE, URL, count, counter, each_is, entries
 from tests.app.pool import Pool, on
+from tests.support.calls import count_calls
 
 FOUND_SECONDS = 2 * limits.TICKET_SECONDS + limits.LATE_WRITE_SECONDS + 5
 
@@ -81,9 +82,27 @@ async def test_an_idle_pool_looks_if_its_entries_expire(world, is_partitioned, s
 
 
 @gossip.sim.test(seeds=1)
-async def test_a_call_without_a_key_sees_the_entries_of_a_stranger_that_it_has_just_noticed(world):
+async def test_an_idle_pool_looks_although_deploys_replace_all_its_workers(world):
+    pool = Pool(world, partial(counter, expire_after=86400))
+    [old] = await pool.add()
+    await asyncio.sleep(100)
+    await write_as_stranger(world, "kill")
+    await pool.add()
+    await pool.stop(old)
+    await asyncio.sleep(limits.PARTITIONED_LOOK_SECONDS + FOUND_SECONDS)
+    assert entries(pool) == each_is(1)
+
+
+@pytest.mark.parametrize("is_newcomer", [False, True])
+@gossip.sim.test(seeds=1)
+async def test_a_call_without_a_key_sees_the_entries_of_a_stranger_that_it_has_just_noticed(
+    world, is_newcomer
+):
     pool = Pool(world, counter)
     [worker] = await pool.add()
+    if is_newcomer:
+        old, [worker] = worker, await pool.add()
+        await pool.stop(old)
     await asyncio.sleep(limits.TICKET_SECONDS)
     await write_as_stranger(world, "kill")
     await on(worker, worker.count.at(worker.name, "other", 0))
@@ -111,6 +130,20 @@ async def test_full_stops_leave_one_ticket_and_cause_no_second_scan(world):
     [worker] = await Pool(world, counter).add()
     await read_for(worker, FOUND_SECONDS)
     assert ([row.value for row in tickets().values()], scans([worker])) == ([b""], 1)
+
+
+@pytest.mark.parametrize("size", [1, 3])
+@gossip.sim.test(seeds=2)
+async def test_a_worker_reads_the_closed_tickets_before_the_scan_that_covers_them(
+    world, monkeypatch, size
+):
+    await write_as_stranger(world, "stop")
+    reads = count_calls(monkeypatch, ModelEngine, "scan")
+    await Pool(world, counter).add(size)
+    await asyncio.sleep(1)
+    first, *_, last = [it for _, it, *_ in reads if it.endswith(("writers/test", SPACE))]
+    assert first.endswith("writers/test") and last.endswith(SPACE)
+    assert b"closed" not in [row.value for row in tickets().values()]
 
 
 @gossip.sim.test(seeds=1)

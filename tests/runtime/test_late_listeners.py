@@ -198,6 +198,33 @@ async def test_the_changes_of_a_ring_include_those_that_it_has_not_seen_yet():
                 joined += len((await anext(changes)).joined)
 
 
+@pytest.mark.parametrize("fields", SETTINGS[:2])
+async def test_a_ring_and_a_watch_find_a_change_whose_event_was_lost(monkeypatch, fields):
+    async with started(**fields) as node, asyncio.timeout(20):
+        changes, watch = gossip.Ring(node, where={}).changes(), node.watch_answering()
+        assert len(await anext(watch)) == 3
+        reads = asyncio.gather(anext(changes), anext(watch))
+        await settle(node)
+        with monkeypatch.context() as patch:
+            patch.setattr(type(node._event_bus), "forward", lambda *_: None)
+            receive(node, alive(2))
+            await settle(node)
+        assert not reads.done()
+        node._event_bus.lose(1)
+        change, answering = await reads
+        assert ([each.name for each in change.joined], len(answering)) == (["m2"], 4)
+
+
+async def test_following_a_ring_or_the_answering_members_does_not_list_all_members(monkeypatch):
+    async with started() as node:
+        ring = gossip.Ring(node, where={})
+        monkeypatch.setattr(node._event_bus, "snapshot", None)
+        changes, watch = ring.changes(), node.watch_answering()
+        assert len(await anext(watch)) == 3
+        receive(node, alive(2))
+        assert len((await anext(changes)).joined) == 1
+
+
 @pytest.mark.parametrize("loop_runs_first", [False, True])
 async def test_a_ring_that_another_thread_makes_follows_from_its_snapshot(loop_runs_first):
     async with started() as node:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
+from collections import defaultdict
 from collections.abc import Coroutine
 from time import process_time
 from typing import Any, NamedTuple
@@ -12,7 +13,7 @@ from typing import Any, NamedTuple
 from bench.methods import rows
 from bench.methods.scene import result, scene
 
-SMALL, LARGE, ROUNDS = 100, 10_000, 9
+SMALL, LARGE, ROUNDS, PASSES = 100, 10_000, 9, 3
 GROWTH_MAX, COPY_MS, HOLD_MS = 2, 0.15, 2.0
 
 
@@ -67,8 +68,9 @@ def measure(word: str = "") -> list[Timing]:
     logging.getLogger("gossip").addHandler(logging.NullHandler())  # invented members never answer
     timings = []
     for is_blocking, run in (False, asyncio.run), (True, _without_loop):
-        small, large = (
-            run(_milliseconds(size, word, is_blocking=is_blocking)) for size in (SMALL, LARGE)
-        )
-        timings += [Timing(name, is_blocking, small[name], large[name]) for name in small]
+        fastest: dict[str, dict[int, float]] = defaultdict(dict)
+        for size in (SMALL, LARGE) * PASSES:
+            for name, took in run(_milliseconds(size, word, is_blocking=is_blocking)).items():
+                fastest[name][size] = min(took, fastest[name].get(size, took))
+        timings += [Timing(name, is_blocking, it[SMALL], it[LARGE]) for name, it in fastest.items()]
     return timings

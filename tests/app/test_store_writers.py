@@ -142,7 +142,8 @@ async def test_a_worker_reads_the_closed_tickets_before_the_scan_that_covers_the
     await Pool(world, counter).add(size)
     await asyncio.sleep(1)
     first, *_, last = [it for _, it, *_ in reads if it.endswith(("writers/test", SPACE))]
-    assert first.endswith("writers/test") and last.endswith(SPACE)
+    assert first.endswith("writers/test")
+    assert last.endswith(SPACE)
     assert b"closed" not in [row.value for row in tickets().values()]
 
 

@@ -198,6 +198,30 @@ async def test_the_changes_of_a_ring_include_those_that_it_has_not_seen_yet():
                 joined += len((await anext(changes)).joined)
 
 
+async def test_the_changes_of_a_ring_include_those_that_wait_in_the_coalescer():
+    async with started(**COALESCING) as node, asyncio.timeout(20):
+        ring = gossip.Ring(node, where={})
+        receive(node, alive(2))
+        await drain(node)
+        assert len(ring.members()) == 3
+        assert [each.name for each in (await anext(ring.changes())).joined] == ["m2"]
+
+
+def test_a_blocking_ring_reports_a_change_that_precedes_its_subscription(monkeypatch):
+    def late_events(*types, **options):
+        with monkeypatch.context() as patch:
+            patch.setattr(node, "events", events)
+            joins = ring.changes(timeout=20)
+        node._portal.call(receive, node._serf, alive(0))
+        next(joins)
+        return events(*types, **options)
+
+    with gossip.blocking.Node("a", bind="127.0.0.1:0", probe_interval=3600) as node:
+        ring, events = gossip.Ring(node, where={}), node.events
+        monkeypatch.setattr(node, "events", late_events)
+        assert [each.name for each in next(ring.changes(timeout=5)).joined] == ["m0"]
+
+
 @pytest.mark.parametrize("fields", SETTINGS[:2])
 async def test_a_ring_and_a_watch_find_a_change_whose_event_was_lost(monkeypatch, fields):
     async with started(**fields) as node, asyncio.timeout(20):

@@ -8,10 +8,11 @@ for one real peer.
 
 A call's time is the processor time of the whole process, so it bounds how long the loop is held.
 Each pool is built three times, in turn, because a shared processor's speed changes within seconds.
-Each time a method is called nine times, and the fastest of all calls counts. Before each, a member
+In each, most methods are called nine times, and the fastest call counts. Before each call, a member
 and two records change, so that no call is answered by a cache that a running pool would not have.
 
 A method *grows* if it takes more than twice as long in the large pool, plus 0.15 ms for copying a
-list of the members. It is *slow* if it takes more than 2 ms there. Both fail, unless `GROWS` or
-`LONG` in rows.py gives the reason. So does a public method without a row.
+list of the members. It is *slow* if it takes more than 2 ms in the first large pool, and again in
+the second. Both fail, unless `GROWS` or `LONG` in rows.py gives the reason. So does a public method
+without a row.
 """

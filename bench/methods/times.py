@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
-from collections import defaultdict
 from collections.abc import Coroutine
 from time import process_time
 from typing import Any, NamedTuple
@@ -22,6 +21,7 @@ class Timing(NamedTuple):
     is_blocking: bool
     small_ms: float
     large_ms: float
+    held_ms: float
 
     @property
     def grows(self) -> bool:
@@ -30,7 +30,7 @@ class Timing(NamedTuple):
 
     @property
     def is_slow(self) -> bool:
-        return self.large_ms > HOLD_MS and self.row not in rows.LONG
+        return self.held_ms > HOLD_MS and self.row not in rows.LONG
 
     def __str__(self) -> str:
         name = "blocking " * self.is_blocking + self.row
@@ -68,9 +68,9 @@ def measure(word: str = "") -> list[Timing]:
     logging.getLogger("gossip").addHandler(logging.NullHandler())  # invented members never answer
     timings = []
     for is_blocking, run in (False, asyncio.run), (True, _without_loop):
-        fastest: dict[str, dict[int, float]] = defaultdict(dict)
-        for size in (SMALL, LARGE) * PASSES:
-            for name, took in run(_milliseconds(size, word, is_blocking=is_blocking)).items():
-                fastest[name][size] = min(took, fastest[name].get(size, took))
-        timings += [Timing(name, is_blocking, it[SMALL], it[LARGE]) for name, it in fastest.items()]
+        sizes = (SMALL, LARGE) * PASSES
+        pools = [run(_milliseconds(size, word, is_blocking=is_blocking)) for size in sizes]
+        for name in pools[0]:
+            small, large = ([each[name] for each in pools[first::2]] for first in (0, 1))
+            timings.append(Timing(name, is_blocking, min(small), min(large), min(large[:2])))
     return timings

@@ -44,6 +44,21 @@ def scanners(monkeypatch):
     return names
 
 
+@pytest.fixture
+def tickets(monkeypatch):
+    """Lists the workers' tickets that were read. They are rows, too, but hold no entries."""
+
+    def listed_scan(engine, space, start, values):
+        page = scan(engine, space, start, values)
+        if "/writers/" in space:
+            rows.extend(page)
+        return page
+
+    rows, scan = [], ModelEngine.scan
+    monkeypatch.setattr(ModelEngine, "scan", listed_scan)
+    return rows
+
+
 def site(app, worker):
     counter(app, worker)
 
@@ -97,19 +112,23 @@ async def test_a_crash_reads_all_rows_at_most_four_times(world, power_cut):
 
 
 @once
-async def test_a_deploy_in_waves_needs_no_scan(world, scanners):
+async def test_a_deploy_in_waves_needs_no_scan(world, scanners, tickets):
     pool, model = await start(world, SIZE), model_at(URL)
     old, wave = [*pool.workers.values()], SIZE // 4
     model.rows_read = 0
     scanners.clear()
+    tickets.clear()
     for first in range(0, SIZE, wave):
         await pool.add(wave)
         await pool.stop(*old[first : first + wave])
     await all_loaded(pool, within=1)
     await asyncio.sleep(2)
-    print(f"all rows were read {model.rows_read / len(KEYS):.1f} times")
+    times = (model.rows_read - len(tickets)) / len(KEYS)
+    print(f"all rows were read {times:.1f} times, and {len(tickets)} tickets")
+    assert times <= 3
+    assert 0 < len(tickets) <= min(SIZE, 16) * SIZE, "a few new workers read each ticket once"
     assert scanners == []
-    assert model.rows_read <= 3 * len(KEYS)
+    assert model.rows_read <= 8 * len(KEYS)
 
 
 @once

@@ -9,6 +9,7 @@ import pytest
 import gossip
 import gossip.sim
 from gossip._app import limits
+from gossip._app.entries.stored.writers import Writers
 from gossip._store.model import ModelEngine, model_at
 from tests.app.counters import KEYS, SPACE, URL, count, counter, each_is, entries
 from tests.app.pool import Pool, on
@@ -82,30 +83,46 @@ async def test_an_idle_pool_looks_if_its_entries_expire(world, is_partitioned, s
 
 
 @gossip.sim.test(seeds=1)
-async def test_an_idle_pool_looks_although_deploys_replace_all_its_workers(world):
-    pool = Pool(world, partial(counter, expire_after=86400))
-    [old] = await pool.add()
-    await asyncio.sleep(100)
-    await write_as_stranger(world, "kill")
-    await pool.add()
-    await pool.stop(old)
-    await asyncio.sleep(limits.PARTITIONED_LOOK_SECONDS + FOUND_SECONDS)
-    assert entries(pool) == each_is(1)
-
-
-@pytest.mark.parametrize("is_newcomer", [False, True])
-@gossip.sim.test(seeds=1)
-async def test_a_call_without_a_key_sees_the_entries_of_a_stranger_that_it_has_just_noticed(
-    world, is_newcomer
-):
+async def test_a_call_without_a_key_sees_the_entries_of_a_stranger_that_it_has_just_noticed(world):
     pool = Pool(world, counter)
     [worker] = await pool.add()
-    if is_newcomer:
-        old, [worker] = worker, await pool.add()
-        await pool.stop(old)
     await asyncio.sleep(limits.TICKET_SECONDS)
     await write_as_stranger(world, "kill")
     await on(worker, worker.count.at(worker.name, "other", 0))
+    assert entries(pool) == each_is(1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_only_some_newcomers_of_a_large_pool_read_the_tickets(world, monkeypatch):
+    monkeypatch.setattr(limits, "FIRST_LOOKS", 2)
+    pool = Pool(world, counter)
+    await pool.add(6)
+    looks = count_calls(monkeypatch, Writers, "look")
+    for _ in range(12):
+        await pool.stop(*await pool.add())
+    assert 1 <= len(looks) <= 8
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_newcomer_without_a_first_look_scans_for_a_call_without_a_key(world, monkeypatch):
+    pool = Pool(world, counter)
+    [old] = await pool.add()
+    monkeypatch.setattr(limits, "FIRST_LOOKS", 0)
+    [new] = await pool.add()
+    await pool.stop(old)
+    await write_as_stranger(world, "kill", seconds=3)
+    await on(new, new.count.at(new.name, "other", 0))
+    assert entries(pool) == each_is(1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_deploy_of_an_idle_pool_finds_the_entries_of_a_stranger(world):
+    pool = Pool(world, counter)
+    [old] = await pool.add()
+    await write_as_stranger(world, "kill")
+    await pool.add()
+    await pool.stop(old)
+    await asyncio.sleep(limits.TICKET_SECONDS + limits.LATE_WRITE_SECONDS + 2)
     assert entries(pool) == each_is(1)
 
 
@@ -132,13 +149,19 @@ async def test_full_stops_leave_one_ticket_and_cause_no_second_scan(world):
     assert ([row.value for row in tickets().values()], scans([worker])) == ([b""], 1)
 
 
-@pytest.mark.parametrize("size", [1, 3])
-@gossip.sim.test(seeds=2)
+@pytest.mark.parametrize(("size", "has_looked"), [(1, False), (1, True), (3, False)])
+@gossip.sim.test(seeds=1)
 async def test_a_worker_reads_the_closed_tickets_before_the_scan_that_covers_them(
-    world, monkeypatch, size
+    world, monkeypatch, size, has_looked
 ):
+    async def start_after_a_look(writers):
+        writers._looked_at = asyncio.get_running_loop().time()
+        await start(writers)
+
     await write_as_stranger(world, "stop")
-    reads = count_calls(monkeypatch, ModelEngine, "scan")
+    reads, start = count_calls(monkeypatch, ModelEngine, "scan"), Writers.start
+    if has_looked:
+        monkeypatch.setattr(Writers, "start", start_after_a_look)
     await Pool(world, counter).add(size)
     await asyncio.sleep(1)
     first, *_, last = [it for _, it, *_ in reads if it.endswith(("writers/test", SPACE))]

@@ -219,6 +219,7 @@ def test_a_blocking_ring_reports_a_change_that_precedes_its_subscription(monkeyp
     with gossip.blocking.Node("a", bind="127.0.0.1:0", probe_interval=3600) as node:
         ring, events = gossip.Ring(node, where={}), node.events
         monkeypatch.setattr(node, "events", late_events)
+        monkeypatch.setattr(node._serf._event_bus, "snapshot", None)  # it would list all members
         assert [each.name for each in next(ring.changes(timeout=5)).joined] == ["m0"]
 
 

@@ -11,6 +11,7 @@ import gossip.sim
 from gossip._app import limits
 from gossip._app.entries.stored.writers import Writers
 from gossip._store.model import ModelEngine, model_at
+from gossip._store.rows import StoreError
 from tests.app.counters import KEYS, SPACE, URL, count, counter, each_is, entries
 from tests.app.pool import Pool, on
 from tests.support.calls import count_calls
@@ -123,6 +124,23 @@ async def test_a_deploy_of_an_idle_pool_finds_the_entries_of_a_stranger(world):
     await pool.add()
     await pool.stop(old)
     await asyncio.sleep(limits.TICKET_SECONDS + limits.LATE_WRITE_SECONDS + 2)
+    assert entries(pool) == each_is(1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_look_that_has_failed_does_not_delay_the_next(world, monkeypatch):
+    def fails_once(engine, space, *arguments):
+        if space.endswith("writers/test"):
+            monkeypatch.setattr(ModelEngine, "scan", scan)
+            raise StoreError("refused")
+        return scan(engine, space, *arguments)
+
+    scan = ModelEngine.scan
+    monkeypatch.setattr(ModelEngine, "scan", fails_once)
+    pool = Pool(world, counter)
+    [worker] = await pool.add()
+    await write_as_stranger(world, "kill")
+    await read_for(worker, limits.TICKET_SECONDS + limits.LATE_WRITE_SECONDS + 8)
     assert entries(pool) == each_is(1)
 
 

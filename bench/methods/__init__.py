@@ -12,7 +12,7 @@ In each, most methods are called nine times, and the fastest call counts. Before
 and two records change, so that no call is answered by a cache that a running pool would not have.
 
 A method *grows* if it takes more than twice as long in the large pool, plus 0.15 ms for copying a
-list of the members. It is *slow* if it takes more than 2 ms in the first large pool, and again in
-the second. Both fail, unless `GROWS` or `LONG` in rows.py gives the reason. So does a public method
-without a row.
+list of the members. It is *slow* if it takes more than 2 ms there; of the first two large pools,
+the one with fewer slow methods counts. Both fail, unless `GROWS` or `LONG` in rows.py gives the
+reason. So does a public method without a row.
 """

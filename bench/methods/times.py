@@ -63,6 +63,10 @@ def _without_loop(work: Coroutine[Any, Any, dict[str, float]]) -> dict[str, floa
     raise RuntimeError("a row of the blocking API has awaited something")
 
 
+def _count_slow(times: dict[str, float]) -> int:
+    return sum(took > HOLD_MS for name, took in times.items() if name not in rows.LONG)
+
+
 def measure(word: str = "") -> list[Timing]:
     """The times of the rows whose names contain `word`."""
     logging.getLogger("gossip").addHandler(logging.NullHandler())  # invented members never answer
@@ -70,7 +74,8 @@ def measure(word: str = "") -> list[Timing]:
     for is_blocking, run in (False, asyncio.run), (True, _without_loop):
         sizes = (SMALL, LARGE) * PASSES
         pools = [run(_milliseconds(size, word, is_blocking=is_blocking)) for size in sizes]
+        held = min(pools[1], pools[3], key=_count_slow)
         for name in pools[0]:
             small, large = ([each[name] for each in pools[first::2]] for first in (0, 1))
-            timings.append(Timing(name, is_blocking, min(small), min(large), min(large[:2])))
+            timings.append(Timing(name, is_blocking, min(small), min(large), held[name]))
     return timings

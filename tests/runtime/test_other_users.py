@@ -53,6 +53,8 @@ async def test_another_user_is_refused_and_named_once_however_often_it_tries(cap
         for _ in range(30):
             with connection_of(NOBODY, a.address) as sock:
                 assert await all_that_arrives(sock) == b""
+            # The packet thread keeps only the last user until the event loop has its turn.
+            await until(lambda: NAME in refusals(a))
         with connection_of(NAMELESS, a.address):
             await until(lambda: refusals(a).keys() == {NAME, str(NAMELESS)})
         assert "GOSSIP_KEY_FILE" in refusals(a)[NAME].text

@@ -257,6 +257,7 @@ async def test_each_slot_runs_as_often_as_promised(world, story):
     await story(world)
 
 
+@pytest.mark.slow
 @story_test(seeds=2)
 async def test_a_long_run_does_not_overlap_after_a_join_a_crash_and_another_join(world):
     """The crash settles the first newcomer by a sync. Its vouch must not cover the running jobs."""

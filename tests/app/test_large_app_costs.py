@@ -130,6 +130,7 @@ def check_bytes(what, size, most):
     assert size <= most
 
 
+@pytest.mark.slow
 @gossip.sim.test(seeds=1)
 async def test_a_replacement_sends_no_whole_lists(world, received):
     pool, workers = await start(world, with_function)
@@ -144,6 +145,7 @@ async def test_a_replacement_sends_no_whole_lists(world, received):
     check_bytes("a replacement, for each peer", for_each, 1700 + 30 * SIZE)
 
 
+@pytest.mark.slow
 @gossip.sim.test(seeds=1)
 async def test_a_surge_beside_a_blocked_loop_sends_no_whole_vouches(world, received):
     pool, workers = await start(world, with_function)

@@ -112,6 +112,7 @@ async def test_a_worker_that_has_waited_has_the_shared_records_when_it_serves(wo
     assert new.first_records == count
 
 
+@pytest.mark.slow
 @story
 async def test_a_worker_with_another_key_never_serves(world, caplog):
     site = await Site(world).with_old_worker()
@@ -121,6 +122,7 @@ async def test_a_worker_with_another_key_never_serves(world, caplog):
     assert "as long as a seed has another encryption key" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pause", [0, 5])
 @story
 async def test_two_workers_with_the_same_wrong_key_do_not_take_each_other_for_the_pool(

@@ -147,6 +147,7 @@ async def change_at_random(world, store):
         await use(random.choice([*running]))
 
 
+@pytest.mark.slow
 @with_and_without_store
 @story_test(seeds=3)
 async def test_each_read_gets_the_last_confirmed_value_or_an_error(world, store):

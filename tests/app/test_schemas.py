@@ -75,7 +75,9 @@ async def stop_all(deploys):
     await asyncio.gather(*map(deploys.stop, [*deploys.workers]))
 
 
-@pytest.mark.parametrize("name", RENAMES)
+@pytest.mark.parametrize(
+    "name", [it if it == "points" else pytest.param(it, marks=pytest.mark.slow) for it in RENAMES]
+)
 @with_and_without_store
 @once
 async def test_a_rename_is_refused_until_it_has_the_option_that_the_error_names(world, store, name):
@@ -140,6 +142,7 @@ async def test_a_name_that_is_listed_as_removed_cannot_be_declared(world):
         await Deploys(world, "").start(having("points: int = 0", removed=["points"]))
 
 
+@pytest.mark.slow
 @with_and_without_store
 @once
 async def test_additions_removals_renamed_classes_and_withdrawn_canaries_need_nothing(world, store):

@@ -66,6 +66,7 @@ async def test_all_members_load_the_entries_of_a_stranger_by_one_scan(world, end
     assert (scans(workers) - before, tickets()) == (3, {})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_partitioned", "seconds"),
     [(True, limits.PARTITIONED_LOOK_SECONDS), (False, limits.IDLE_LOOK_SECONDS)],
@@ -93,6 +94,7 @@ async def test_a_call_without_a_key_sees_the_entries_of_a_stranger_that_it_has_j
     assert entries(pool) == each_is(1)
 
 
+@pytest.mark.slow
 @gossip.sim.test(seeds=1)
 async def test_only_some_newcomers_of_a_large_pool_read_the_tickets(world, monkeypatch):
     monkeypatch.setattr(limits, "FIRST_LOOKS", 2)

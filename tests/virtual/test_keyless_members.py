@@ -75,6 +75,7 @@ ENCRYPTION = KEYLESS, ALLOWING, {"key": KEY, "gossip_verify_incoming": False}, {
 ROTATION = [{"key": keys} for keys in ([KEY], [KEY, NEW], [NEW, KEY], [NEW])]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("steps", [ENCRYPTION, ROTATION], ids=["encryption", "rotation"])
 @gossip.sim.test(seeds=1)
 async def test_the_steps_of_the_manual_keep_all_entries(world, steps):

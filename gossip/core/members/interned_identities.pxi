@@ -65,6 +65,12 @@ cdef inline uint8_t* identity_bytes(const identity_t* self) noexcept nogil:
     return <uint8_t*>self + sizeof(identity_t)
 
 
+cdef inline void identity_prefetch(const identity_t* self) noexcept nogil:
+    """Prefetch two cache lines, which hold the address unless the name is long."""
+    prefetch(self)
+    prefetch(<const uint8_t*>self + 64)
+
+
 cdef inline size_t identity_size(const identity_t* self) noexcept nogil:
     return sizeof(identity_t) + self.name_len + self.addr_len + self.meta_len
 

@@ -233,7 +233,6 @@ cdef bint gossip_to(swim_t* s, member_t* row, bint* burst) noexcept nogil:
     cdef uint32_t packets = 0
     cdef int64_t room = gossip_capacity_for(s, row)
     cdef addr_t to
-    identity_addr_t(row.identity, &to)
     memset(aside, 0, sizeof(aside))
     while packets < BURST_PACKETS_MAX:
         pack_clear(s.pack)
@@ -243,6 +242,7 @@ cdef bint gossip_to(swim_t* s, member_t* row, bint* burst) noexcept nogil:
                 break
             room = gossip_capacity(s)            # send even the items that exceed this path's MTU
             continue
+        identity_addr_t(row.identity, &to)       # after packing, so that its prefetch has had time
         flush_pack(s, &to, protocol_max(row) >= PROTOCOL_CRC)
         if s.out.count and s.out.slots[s.out.count - 1].len > PATH_BYTES:
             row.flags |= MEMBER_SENT_LARGE
@@ -315,6 +315,8 @@ cdef void gossip_round(swim_t* s, int64_t nodes) noexcept nogil:
     count = gossip_targets(s, nodes, chosen)
     if count == 0 and not others_up(s):
         forget_claims(s)
+    for i in range(count):                   # in a large pool, random members are not in the cache
+        identity_prefetch(row_at(s, chosen[i]).identity)
     for i in range(count):
         if not gossip_to(s, row_at(s, chosen[i]), &burst):
             return

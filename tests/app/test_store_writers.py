@@ -118,6 +118,43 @@ async def test_a_newcomer_without_a_first_look_scans_for_a_call_without_a_key(wo
     assert entries(pool) == each_is(1)
 
 
+@pytest.mark.parametrize("has_looked", [False, True])
+@gossip.sim.test(seeds=1)
+async def test_a_newcomer_scans_for_a_call_without_a_key_if_its_first_look_finds_a_stranger(
+    world, monkeypatch, has_looked
+):
+    async def start_after_a_look(writers):
+        await writers.look()
+        await start(writers)
+
+    pool, start = Pool(world, counter), Writers.start
+    [old] = await pool.add()
+    await write_as_stranger(world, "kill")
+    if has_looked:
+        monkeypatch.setattr(Writers, "start", start_after_a_look)
+    [new] = await pool.add()
+    await pool.stop(old)
+    await on(new, new.count.at(new.name, "other", 0))
+    assert entries(pool) == each_is(1)
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_call_without_a_key_waits_for_a_look_that_is_under_way(world, monkeypatch):
+    async def call_just_before_a_look():
+        call = asyncio.ensure_future(worker.count.at(worker.name, "other", 0))
+        await asyncio.sleep(model_at(URL).latency / 2)
+        await asyncio.gather(call, writers.look())
+
+    starts = count_calls(monkeypatch, Writers, "start")
+    pool = Pool(world, counter)
+    [worker] = await pool.add()
+    [(writers,)] = starts
+    await asyncio.sleep(limits.TICKET_SECONDS)
+    await write_as_stranger(world, "kill")
+    await on(worker, call_just_before_a_look())
+    assert entries(pool) == each_is(1)
+
+
 @gossip.sim.test(seeds=1)
 async def test_a_deploy_of_an_idle_pool_finds_the_entries_of_a_stranger(world):
     pool = Pool(world, counter)

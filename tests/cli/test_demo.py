@@ -226,7 +226,10 @@ def test_a_reader_that_goes_away_ends_it_without_a_word(run: Callable[[str], Run
 def test_a_signal_ends_it_cleanly(run: Callable[[str], Run], kind: str, code: int) -> None:
     assert run(kind).code == code
     assert run(kind).err == ""
-    assert run(kind).out.splitlines()[-1].endswith("interrupted in step 'join'")
+    *lines, last = run(kind).out.splitlines()
+    # The demo goes on while the signal is sent. It arrives at the end of a step, or in the next.
+    done = sum(line.partition(" ")[0] in STEPS for line in lines)
+    assert last.endswith(tuple(f"interrupted in step {it!r}" for it in STEPS[done - 1 : done + 1]))
 
 
 def test_a_step_that_cannot_be_done_is_named_with_its_cause(run: Callable[[str], Run]) -> None:

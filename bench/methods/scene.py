@@ -84,7 +84,9 @@ class Scene:
         return self.api.App(f"app-{self.number}")
 
     async def start_node(self, size: int) -> None:
-        self.peer = await self.enter(self.api.Node("b", tags={"id": "b"}, **QUIET))
+        # The peer's work counts too. In the large pool it would learn ten members from each ping.
+        peer = self.api.Node("b", tags={"id": "b"}, **QUIET | {"max_members": 2})
+        self.peer = await self.enter(peer)
         self.node = await self.enter(self.api.Node("a", state=True, **QUIET))
         self.state, self.shared = self.node.state, self.node.state.shared
         await result(self.node.join(str(self.peer.address)))

@@ -155,11 +155,30 @@ async def test_a_call_without_a_key_waits_for_a_look_that_is_under_way(world, mo
     assert entries(pool) == each_is(1)
 
 
+@pytest.mark.parametrize("fails", [False, True])
 @gossip.sim.test(seeds=1)
-async def test_a_deploy_of_an_idle_pool_finds_the_entries_of_a_stranger(world):
+async def test_a_second_look_ends_with_the_one_that_is_under_way(world, monkeypatch, fails):
+    async def look_twice():
+        async with asyncio.timeout(60):
+            return await asyncio.gather(writers.look(), writers.look())
+
+    starts = count_calls(monkeypatch, Writers, "start")
+    [worker] = await Pool(world, counter).add()
+    [(writers,)] = starts
+    await count(worker, ["k"])
+    await asyncio.sleep(limits.TICKET_SECONDS + 1)
+    if fails:
+        model_at(URL).fail("down")
+    first, second = await on(worker, look_twice())
+    assert (len(first), second) == (0 if fails else 1, [])
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+@gossip.sim.test(seeds=1)
+async def test_a_deploy_of_an_idle_pool_finds_the_entries_of_a_stranger(world, end):
     pool = Pool(world, counter)
     [old] = await pool.add()
-    await write_as_stranger(world, "kill")
+    await write_as_stranger(world, end)
     await pool.add()
     await pool.stop(old)
     await asyncio.sleep(limits.TICKET_SECONDS + limits.LATE_WRITE_SECONDS + 2)

@@ -45,6 +45,8 @@ class Client:
         """Makes a call and prints it."""
         sent = time.monotonic()
         status, data = self.ask(method, path, body)
+        if status == 500 and b"a restart may undo this change" in data:
+            status = 0  # applied, but not on disk: like a write without an answer, it may stay
         if did in ("read", "find"):
             value = len(json.loads(data)) if did == "find" and status == 200 else _number(data)
         self.say(did, key, value, status, sent)

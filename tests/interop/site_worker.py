@@ -24,6 +24,7 @@ async def report(node, path):
         "host": node.address.host,
         "port": node.address.port,
         "alive": [member.name for member in node.alive()],
+        "known_hosts": sorted({member.address.host for member in node.alive()}),
         "problems": [[each.code, each.text] for each in node.problems()],
     }
     if not path.exists() or json.loads(path.read_text()) != now:

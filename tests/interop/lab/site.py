@@ -54,6 +54,7 @@ class Worker:
     host: str
     port: int
     alive: list[str]
+    known_hosts: list[str]
     problems: list[list[str]]
 
 

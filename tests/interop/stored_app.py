@@ -48,6 +48,7 @@ def status(node):
         "host": node.address.host,
         "port": node.address.port,
         "alive": [member.name for member in node.alive()],
+        "known_hosts": sorted({member.address.host for member in node.alive()}),
         "problems": [[each.code, each.text] for each in node.problems()],
     }
 

@@ -7,12 +7,10 @@ cached values, keys of a limit and entries of a presence. The members exist only
 for one real peer.
 
 A call's time is the processor time of the whole process, so it bounds how long the loop is held.
-Each pool is built three times, in turn, because a shared processor's speed changes within seconds.
-In each, most methods are called nine times, and the fastest call counts. Before each call, a member
-and two records change, so that no call is answered by a cache that a running pool would not have.
+Of nine calls, the fastest counts. Before each, a member and two records change, so that no call is
+answered by a cache that a running pool would not have.
 
 A method *grows* if it takes more than twice as long in the large pool, plus 0.15 ms for copying a
-list of the members. It is *slow* if it takes more than 2 ms there; of the first two large pools,
-the one with fewer slow methods counts. Both fail, unless `GROWS` or `LONG` in rows.py gives the
-reason. So does a public method without a row.
+list of the members. It is *slow* if it takes more than 2 ms there. Both fail, unless `GROWS` or
+`LONG` in rows.py gives the reason. So does a public method without a row.
 """

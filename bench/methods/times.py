@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from bench.methods import rows
 from bench.methods.scene import result, scene
 
-SMALL, LARGE, ROUNDS, PASSES = 100, 10_000, 9, 3
+SMALL, LARGE, ROUNDS = 100, 10_000, 9
 GROWTH_MAX, COPY_MS, HOLD_MS = 2, 0.15, 2.0
 
 
@@ -21,7 +21,6 @@ class Timing(NamedTuple):
     is_blocking: bool
     small_ms: float
     large_ms: float
-    held_ms: float
 
     @property
     def grows(self) -> bool:
@@ -30,7 +29,7 @@ class Timing(NamedTuple):
 
     @property
     def is_slow(self) -> bool:
-        return self.held_ms > HOLD_MS and self.row not in rows.LONG
+        return self.large_ms > HOLD_MS and self.row not in rows.LONG
 
     def __str__(self) -> str:
         name = "blocking " * self.is_blocking + self.row
@@ -63,19 +62,13 @@ def _without_loop(work: Coroutine[Any, Any, dict[str, float]]) -> dict[str, floa
     raise RuntimeError("a row of the blocking API has awaited something")
 
 
-def _count_slow(times: dict[str, float]) -> int:
-    return sum(took > HOLD_MS for name, took in times.items() if name not in rows.LONG)
-
-
 def measure(word: str = "") -> list[Timing]:
     """The times of the rows whose names contain `word`."""
     logging.getLogger("gossip").addHandler(logging.NullHandler())  # invented members never answer
     timings = []
     for is_blocking, run in (False, asyncio.run), (True, _without_loop):
-        sizes = (SMALL, LARGE) * PASSES
-        pools = [run(_milliseconds(size, word, is_blocking=is_blocking)) for size in sizes]
-        held = min(pools[1], pools[3], key=_count_slow)
-        for name in pools[0]:
-            small, large = ([each[name] for each in pools[first::2]] for first in (0, 1))
-            timings.append(Timing(name, is_blocking, min(small), min(large), held[name]))
+        small, large = (
+            run(_milliseconds(size, word, is_blocking=is_blocking)) for size in (SMALL, LARGE)
+        )
+        timings += [Timing(name, is_blocking, small[name], large[name]) for name in small]
     return timings

@@ -283,6 +283,39 @@ async def test_a_node_that_guessed_wrong_blames_a_member_in_its_new_network_at_o
         assert len(warnings.all) == len(a.problems()) == 1
 
 
+@pytest.mark.parametrize(
+    ("case", "is_reported"),
+    [
+        ("the same guess", False),
+        ("another port", True),
+        ("another guess", True),
+        ("another machine", True),
+        ("a lost address", True),
+        ("a fixed address", True),
+        ("this node's name", True),
+    ],
+)
+async def test_a_restarted_worker_that_repeats_a_wrong_guess_is_no_name_conflict(
+    case: str, is_reported: bool, machine: Machine, warnings: Warnings
+) -> None:
+    machine.interfaces += [("eth0", "127.0.0.7"), ("eth1", "127.0.0.8"), ("eth2", "127.0.0.9")]
+    bind = "127.0.0.9:0" if case == "another machine" else "127.0.0.1:0"
+    async with node("a", bind="127.0.0.1:0") as a, node("b", a, bind=bind) as b:
+        await a.wait_for(2)
+        advertised = a._driver.advertise_address
+        advertised.state = State.FIXED if case == "a fixed address" else State.TESTED
+        advertised._advertised |= {"127.0.0.7", "192.0.2.7"}
+        host = {"another guess": "127.0.0.8", "a lost address": "192.0.2.7"}.get(case, "127.0.0.7")
+        known = a if case == "this node's name" else b
+        port = known.address.port + (case == "another port")
+        row = a._driver.core.member(known.name.encode())
+        a._driver.dispatcher.dispatch(
+            ("conflict", row, ipaddress.ip_address(host).packed, port, b"")
+        )
+        assert [each.code for each in a.problems()] == ["name"] * is_reported
+        assert any("used twice" in line for line in warnings.all) == is_reported
+
+
 @pytest.mark.parametrize("outcome", ["moves", "is reached", "stays unreached"])
 async def test_a_guessed_address_is_blamed_only_if_it_stays_unreached(
     outcome: str, warnings: Warnings, monkeypatch: pytest.MonkeyPatch

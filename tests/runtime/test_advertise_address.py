@@ -316,6 +316,20 @@ async def test_a_restarted_worker_that_repeats_a_wrong_guess_is_no_name_conflict
         assert any("used twice" in line for line in warnings.all) == is_reported
 
 
+@pytest.mark.parametrize(("source", "is_blamed"), [("127.0.0.7", False), ("127.0.0.8", True)])
+async def test_a_worker_that_still_sends_to_this_nodes_wrong_guess_is_not_blamed(
+    source: str, is_blamed: bool, machine: Machine, warnings: Warnings
+) -> None:
+    machine.interfaces += [("eth0", "127.0.0.7"), ("eth1", "127.0.0.8")]
+    async with node("a") as a, node("b", a):
+        await a.wait_for(2)
+        advertised = a._driver.advertise_address
+        advertised.state = State.TESTED
+        advertised._advertised.add("127.0.0.7")
+        advertised.report_wrong_address(a.member("b"), source)
+        assert len(warnings.all) == len(a.problems()) == is_blamed
+
+
 @pytest.mark.parametrize("outcome", ["moves", "is reached", "stays unreached"])
 async def test_a_guessed_address_is_blamed_only_if_it_stays_unreached(
     outcome: str, warnings: Warnings, monkeypatch: pytest.MonkeyPatch

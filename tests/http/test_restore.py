@@ -19,6 +19,7 @@ from gossip._tls.spiffe import ServiceName
 from gossip.catalog.intentions import Intention, replacement_steps
 from gossip.consensus.fence_margin import FENCE_MAX, add_margin
 from gossip.servers.http import restore
+from tests.support.full_pool import fill
 from tests.support.http_client import ask, server
 from tests.support.signing_agents import SERVICE, agent, secret
 from tests.support.snapshots import key, record, rule, snapshot
@@ -112,6 +113,28 @@ async def test_the_total_counts_and_replaced_keys_make_room(small_pool):
         before = records(a)
         refused = await ask(a.address, "snapshot", keys("c", 60_000, 60_000, 1))
         assert (refused.status, records(a)) == (507, before)
+
+
+@pytest.mark.slow
+async def test_a_snapshot_whose_intentions_need_their_reserve_is_restored():
+    async with server("a") as a:
+        shared = a.services.node.state.shared
+        fill(shared)
+        for number in range(8):
+            shared[f"intention/web-{number}/db"] = b'{"Action": "deny"}'.ljust(500_000)
+        saved = await ask(a.address, "snapshot")
+        keys = {name for name in shared if name.startswith(("kv/", "intention/"))}
+    async with server("b") as b:
+        restored = await ask(b.address, "snapshot", saved.body)
+        assert restored.status == 200, restored.text
+        assert keys <= {*b.services.node.state.shared}
+
+
+async def test_intentions_beyond_their_reserve_are_refused_before_any_write(small_pool):
+    rules = [record(f"intention/s{n}/db", bytes(500_000)) for n in range(35)]
+    async with server("a") as a:
+        refused = await ask(a.address, "snapshot", snapshot(*rules))
+        assert (refused.status, records(a)) == (507, {})
 
 
 async def test_the_loop_runs_between_slices_and_a_client_may_disconnect(monkeypatch):

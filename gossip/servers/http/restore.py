@@ -16,7 +16,7 @@ from gossip._admin.intention_sync import CONFIRM_SECONDS, wait_for_members
 from gossip._admin.snapshot_archive import Row, SnapshotError, read_rows
 from gossip._util.text import printable
 from gossip.catalog.external_nodes import EXTERNAL
-from gossip.catalog.intention_store import INTENTION
+from gossip.catalog.intention_store import INTENTION, RESERVE_BYTES
 from gossip.catalog.intentions import replacement_steps
 from gossip.catalog.kv import KEY, check_entry, encode_entry
 from gossip.catalog.records import SERVICE
@@ -55,6 +55,7 @@ class Restore:
         self._obsolete: list[str] = []  # keys of records that the snapshot lacks
         self._shrinking: list[str] = []  # keys of records that change, but do not grow
         self._added = self._freed = self._last_added = 0  # bytes of records
+        self._needs_reserve = False  # whether the intentions fit only into their reserve
         self._has_begun = False  # whether anything may have changed
 
     async def check(self) -> None:
@@ -64,8 +65,12 @@ class Restore:
         names = await self._check_rows()
         changes = self._intention_changes()
         rules = pool.calls.store.records_for(changes) if changes else {}
-        async for key, value in _paced({**rules, **self._external}.items()):
+        async for key, value in _paced(self._external.items()):
             self._plan(key, value)
+        without_rules = self._added
+        async for key, change in _paced(rules.items()):
+            self._plan(key, change)
+        in_reserve = min(self._added - without_rules, RESERVE_BYTES - self._last_added)
         for prefix in (EXTERNAL, KEY) if pool.group is None else (EXTERNAL,):
             for keys in pool.shared.scan(prefix):
                 for key in {*keys} - names:
@@ -76,7 +81,8 @@ class Restore:
         # A write is accepted while any capacity is left, so the last write may exceed the capacity.
         # Its size is therefore not counted.
         lacking = self._added - self._last_added - self._freed - pool.shared.room
-        if lacking > 0:
+        self._needs_reserve = lacking > 0
+        if (lacking := lacking - in_reserve) > 0:
             raise HTTPError(
                 507, f"the snapshot needs {lacking} bytes more than the members can hold"
             )
@@ -169,7 +175,9 @@ class Restore:
                 self._put(UNFINISHED, here)
             await self._delete([*self._obsolete, *self._shrinking])
         self._put(UNFINISHED, here)
-        late = await self._write_intentions()  # first: many keys would delay their gossip
+        # Intentions go first, because many keys would delay their gossip, unless the keys would
+        # then find no room.
+        late = [] if self._needs_reserve else await self._write_intentions()
         checks_first = sorted(self._external, key=lambda key: f"/{SERVICE}" in key)
         async for key in _paced(checks_first):
             self._put(key, self._external[key])
@@ -177,6 +185,8 @@ class Restore:
             async for row in _paced_rows(self._data):
                 if row.kind == "key":
                     self._put(KEY + row.name, _record_value(row))
+        if self._needs_reserve:
+            late = await self._write_intentions()
         await self._delete(self._obsolete)
         if late:
             raise gossip.StateError(

@@ -137,6 +137,7 @@ cdef struct serf_t:
     uint32_t[2] leave_waits         # pending broadcasts: the intent, the dead message; 0: none
     int32_t leave_timer
     forced_leave_t[FORCED_LEAVES_MAX] forced
+    bint was_pruned                 # whether a prune of this node has arrived
     # User events.
     uint64_t missed                 # missed events that were not reported yet
     # Joining.

@@ -130,6 +130,30 @@ async def test_a_snapshot_whose_intentions_need_their_reserve_is_restored():
         assert keys <= {*b.services.node.state.shared}
 
 
+@pytest.mark.slow
+async def test_a_restore_that_filled_the_pool_and_was_interrupted_can_be_repeated(monkeypatch):
+    async def interrupt(_):
+        raise gossip.StateError("stopped")
+
+    async with server("a") as a:
+        shared = a.services.node.state.shared
+        fill(shared)
+        for number in range(2):
+            shared[f"intention/web-{number}/db"] = b'{"Action": "deny"}'.ljust(500_000)
+        saved = await ask(a.address, "snapshot")
+    async with server("b") as b:
+        shared = b.services.node.state.shared
+        with monkeypatch.context() as patch:
+            patch.setattr(restore.Restore, "_write_intentions", interrupt)
+            assert (await ask(b.address, "snapshot", saved.body)).status == 500
+        for _ in range(2):  # the second time, the full pool has no room for the marker
+            restored = await ask(b.address, "snapshot", saved.body)
+            assert restored.status == 200, restored.text
+            assert "intention/web-1/db" in shared
+            assert restore.UNFINISHED not in shared
+            del shared["intention/web-1/db"]
+
+
 async def test_intentions_beyond_their_reserve_are_refused_before_any_write(small_pool):
     rules = [record(f"intention/s{n}/db", bytes(500_000)) for n in range(35)]
     async with server("a") as a:

@@ -28,7 +28,8 @@ T = TypeVar("T")
 
 UNFINISHED = "restore-unfinished"
 """The key of a shared record that exists during a restore, and names the restoring agent. If the
-restore is interrupted, the record remains, so that every agent can warn about it."""
+restore is interrupted, the record remains, so that every agent can warn about it. A restore that
+changes only the intentions of a full pool goes without it."""
 
 SLICE_ROWS = 200
 SLICE_BYTES = 1 << 18
@@ -56,6 +57,7 @@ class Restore:
         self._shrinking: list[str] = []  # keys of records that change, but do not grow
         self._added = self._freed = self._last_added = 0  # bytes of records
         self._needs_reserve = False  # whether the intentions fit only into their reserve
+        self._needs_room = False  # whether it writes a key or an external record
         self._has_begun = False  # whether anything may have changed
 
     async def check(self) -> None:
@@ -70,7 +72,9 @@ class Restore:
         without_rules = self._added
         async for key, change in _paced(rules.items()):
             self._plan(key, change)
-        in_reserve = min(self._added - without_rules, RESERVE_BYTES - self._last_added)
+        in_reserve = RESERVE_BYTES
+        if self._needs_room:
+            in_reserve = min(self._added - without_rules, RESERVE_BYTES - self._last_added)
         for prefix in (EXTERNAL, KEY) if pool.group is None else (EXTERNAL,):
             for keys in pool.shared.scan(prefix):
                 for key in {*keys} - names:
@@ -134,6 +138,8 @@ class Restore:
             self._freed -= growth
             if value is not None:
                 self._shrinking.append(key)
+        if value is not None and key.startswith((KEY, EXTERNAL)):
+            self._needs_room = True
         if value is not None and key.startswith(KEY):
             self._last_added = growth if growth > 0 else len(value)
 
@@ -174,7 +180,8 @@ class Restore:
             with suppress(gossip.NoRoomError):  # a full pool accepts it after the deletions
                 self._put(UNFINISHED, here)
             await self._delete([*self._obsolete, *self._shrinking])
-        self._put(UNFINISHED, here)
+        if self._needs_room or self._context.shared.room >= 0:
+            self._put(UNFINISHED, here)
         # Intentions go first, because many keys would delay their gossip, unless the keys would
         # then find no room.
         late = [] if self._needs_reserve else await self._write_intentions()

@@ -115,43 +115,47 @@ async def test_the_total_counts_and_replaced_keys_make_room(small_pool):
         assert (refused.status, records(a)) == (507, before)
 
 
-@pytest.mark.slow
+def leave_room_for(values, shared):
+    """Fills the pool with records that no snapshot holds, because a full snapshot is slow."""
+    fill(shared, "filler/")
+    for number in range(values):
+        del shared[f"filler/{number}"]
+
+
 async def test_a_snapshot_whose_intentions_need_their_reserve_is_restored():
     async with server("a") as a:
         shared = a.services.node.state.shared
+        leave_room_for(4, shared)
         fill(shared)
         for number in range(8):
             shared[f"intention/web-{number}/db"] = b'{"Action": "deny"}'.ljust(500_000)
         saved = await ask(a.address, "snapshot")
         keys = {name for name in shared if name.startswith(("kv/", "intention/"))}
     async with server("b") as b:
+        leave_room_for(4, b.services.node.state.shared)
         restored = await ask(b.address, "snapshot", saved.body)
         assert restored.status == 200, restored.text
         assert keys <= {*b.services.node.state.shared}
 
 
-@pytest.mark.slow
 async def test_a_restore_that_filled_the_pool_and_was_interrupted_can_be_repeated(monkeypatch):
     async def interrupt(_):
         raise gossip.StateError("stopped")
 
+    denial = record("intention/web/db", b'{"Action": "deny"}'.ljust(524_288))
+    saved = snapshot(key("longer-than-a-filler", bytes(524_288)), denial)
     async with server("a") as a:
         shared = a.services.node.state.shared
-        fill(shared)
-        for number in range(2):
-            shared[f"intention/web-{number}/db"] = b'{"Action": "deny"}'.ljust(500_000)
-        saved = await ask(a.address, "snapshot")
-    async with server("b") as b:
-        shared = b.services.node.state.shared
+        leave_room_for(1, shared)
         with monkeypatch.context() as patch:
             patch.setattr(restore.Restore, "_write_intentions", interrupt)
-            assert (await ask(b.address, "snapshot", saved.body)).status == 500
+            assert (await ask(a.address, "snapshot", saved)).status == 500
+        assert shared.room < 0
         for _ in range(2):  # the second time, the full pool has no room for the marker
-            restored = await ask(b.address, "snapshot", saved.body)
+            restored = await ask(a.address, "snapshot", saved)
             assert restored.status == 200, restored.text
-            assert "intention/web-1/db" in shared
             assert restore.UNFINISHED not in shared
-            del shared["intention/web-1/db"]
+            assert shared.pop("intention/web/db").startswith(b'{"Action": "deny"}')
 
 
 async def test_intentions_beyond_their_reserve_are_refused_before_any_write(small_pool):

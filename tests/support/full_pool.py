@@ -5,11 +5,11 @@ import pytest
 import gossip
 
 
-def fill(shared):
+def fill(shared, prefix="kv/"):
     """Writes keys until the pool takes no more."""
     for number in range(1000):
         try:
-            shared[f"kv/{number}"] = bytes(512 * 1024)
+            shared[f"{prefix}{number}"] = bytes(512 * 1024)
         except gossip.NoRoomError:
             return
     pytest.fail("the pool has no limit")

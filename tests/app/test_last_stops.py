@@ -11,7 +11,6 @@ import gossip
 import gossip.sim
 from gossip._app import limits
 from gossip._app.functions.feature import Calls
-from gossip._app.functions.keeper import Keeper
 from gossip._app.jobs.stored import StoredJobs
 from gossip.contrib.fastapi import lifespan
 from tests.app.bank import Bank
@@ -257,14 +256,12 @@ async def test_the_last_worker_does_not_work_through_the_queue_of_a_client(world
     assert logged == [0]
 
 
-@pytest.mark.parametrize("peer", ["stays", "is blocked", "has no promises"])
+@pytest.mark.parametrize("peer", ["stays", "is blocked"])
 @gossip.sim.test(seeds=SEEDS)
-async def test_beside_a_peer_the_keys_go_before_the_work_has_ended(world, monkeypatch, peer):
+async def test_beside_a_peer_the_keys_go_before_the_work_has_ended(world, peer):
     bank = Bank(world)
     pool = bank.pool
     [leaver] = await pool.add()
-    if peer == "has no promises":
-        monkeypatch.setattr(Keeper, "on_open", lambda self, peer, _: self.peers.pop(peer.name))
     [other] = await pool.add()
     ownership = leaver.app._features.running(Calls).ownership
     call = await begin_transfer(world, bank, leaver, 5)

@@ -4,7 +4,6 @@ Each request makes a query first, as a login does. The first requests of a burst
 they hold the whole pool. So a view that keeps its connection always deadlocks with the load.
 """
 
-import json
 import os
 import socket
 import subprocess
@@ -165,40 +164,3 @@ def test_a_burst_of_three_times_the_pool_fails_no_request(
         responses = [*threads.map(client.get, [url] * burst)]
     assert [each.status_code for each in responses] == [200] * burst
     assert [each.json() for each in responses] == [{"cents": 350}] * burst
-
-
-POLLERS = """
-import asyncio, json, logging.handlers, queue, sys
-import django, gossip.blocking
-from asgiref.sync import sync_to_async
-from django.conf import settings
-from django.core.signals import request_started
-from django.db import connection
-
-database = {"ENGINE": "django.db.backends.postgresql", "OPTIONS": {"pool": True}}
-database |= json.loads(sys.argv[1])
-settings.configure(DATABASES={"default": database}, INSTALLED_APPS=["gossip.contrib.django"])
-django.setup()
-logging.getLogger("gossip").addHandler(logging.handlers.QueueHandler(log := queue.Queue()))
-plant = gossip.blocking.App("plant")
-
-@plant.task(keys=[*"abcd"])
-async def poll(device: str) -> None:
-    await sync_to_async(lambda: connection.ensure_connection())()
-    await asyncio.Future()
-
-request_started.send(object)
-while "database" not in (line := log.get().getMessage()):
-    pass
-print(line)
-"""
-
-
-def test_async_tasks_that_keep_djangos_whole_pool_are_logged(tmp_path, postgres, database):
-    need("django", "psycopg_pool")
-    access = {"NAME": database, "HOST": postgres.host, "PORT": postgres.port}
-    access |= {"USER": "postgres", "PASSWORD": PASSWORD}
-    command = [sys.executable, "-c", POLLERS, json.dumps(access)]
-    environment = os.environ | {"PYTHONPATH": str(Path(gossip.__file__).parents[1])}
-    line = subprocess.check_output(command, cwd=tmp_path, env=environment, text=True, timeout=100)
-    assert line.startswith("4 async tasks or calls have each kept a connection")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,8 +14,6 @@ from gossip._util.text import printable
 from gossip.members import Address
 
 _LISTENS = "0A"  # <net/tcp_states.h>
-_RELOADERS = {"WERKZEUG_RUN_MAIN": "Flask", "RUN_MAIN": "Django"}
-"""The environment variable that each framework's auto-reloader sets in its child process."""
 
 
 class PortOwner(NamedTuple):
@@ -37,21 +35,6 @@ def find_port_owner(address: Address) -> PortOwner | None:
             if any(os.readlink(each) in wanted for each in (folder / "fd").iterdir()):
                 words = (folder / "cmdline").read_bytes().decode(errors="replace").split("\0")
                 return PortOwner(int(folder.name), " ".join(words).strip())
-    return None
-
-
-def reloader_advice(address: Address, environment: Mapping[str, str]) -> str | None:
-    """Returns advice for the user if an auto-reloader has started this program twice and the parent
-    process owns the port; else None."""
-    for variable, framework in _RELOADERS.items():
-        if environment.get(variable) != "true":
-            continue
-        first = find_port_owner(address)
-        if first is not None and first.pid == os.getppid():
-            return (
-                f"{framework}'s reloader has started this program twice, and both processes have a "
-                f"node: start it only if os.environ.get({variable!r}) == 'true'"
-            )
     return None
 
 

@@ -71,11 +71,9 @@ async def test_programs_of_consul_read_and_write_them() -> None:
 
 
 async def test_no_setting_allows_a_call_without_a_rule() -> None:
-    async with services("a") as a, Server(a, "127.0.0.1:0", allow_calls=False) as served:
+    async with services("a") as a, Server(a, "127.0.0.1:0") as served:
         path = PATH.replace("exact", "check").format("web", "db")
         assert (await ask(served.address, path)).json == {"Allowed": False}
-        with pytest.raises(gossip.ArgumentError, match=r"intention create '\*' '\*'"):
-            Server(a, "127.0.0.1:0", allow_calls=True)
     with pytest.raises(gossip.ConfigError, match=r"intention create '\*' '\*'"):
         load_settings({"default_intention": "allow"}, environment={})
     assert load_settings({"default_intention": "deny"}, environment={})

@@ -181,7 +181,7 @@ func TestManySessionsComeInPagesThatFitIntoAFrame(t *testing.T) {
 	for op, rows := range map[string]int{"sessions": 0, "backup": 1} {
 		var all page
 		for after, more := "", true; more; after = all.Sessions[len(all.Sessions)-1].ID {
-			next := read(op, query{Backup: "b", SessionsAfter: &after})
+			next := read(op, query{Backup: "b", SessionsAfter: after})
 			all.Sessions, all.Rows, more = append(all.Sessions, next.Sessions...), append(all.Rows, next.Rows...), next.More
 		}
 		if len(all.Sessions) != count || len(all.Rows) != rows {
@@ -191,10 +191,7 @@ func TestManySessionsComeInPagesThatFitIntoAFrame(t *testing.T) {
 	if keys := read("backup", query{Backup: "k", KeysOnly: true}); len(keys.Rows) != 1 || keys.More {
 		t.Fatal(keys.Rows, keys.More)
 	}
-	if whole, _ := s.readPage(query{Backup: "w"}); len(whole.Sessions) != count {
-		t.Fatal("a client that asks for no page got", len(whole.Sessions))
-	}
-	if _, err := s.readPage(query{Backup: "of another leader", SessionsAfter: new("1")}); err == nil {
+	if _, err := s.readPage(query{Backup: "of another leader", SessionsAfter: "1"}); err == nil {
 		t.Fatal("a backup went on without its copy")
 	}
 }

@@ -103,10 +103,10 @@ class Database(Process):
         self._config["consul"]["token"] = token
         (self.folder / "patroni.yml").write_text(json.dumps(self._config))
 
-    async def start(self, as_user=NO_ROOT):
+    async def start(self):
         path = f"PYTHONPATH={PEERS / 'patroni'}"
         command = [sys.executable, "-m", "patroni", str(self.folder / "patroni.yml")]
-        await self.spawn([*as_user, "env", path, *command])
+        await self.spawn([*NO_ROOT, "env", path, *command])
 
     async def stop(self):
         """With its PostgreSQL."""

@@ -1,1 +1,0 @@
-"""Mutation testing: how many small, random bugs do the tests notice? See `__main__.py`."""

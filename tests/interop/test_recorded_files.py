@@ -44,6 +44,18 @@ async def test_signed_intentions_come_back_from_their_own_file(version):
             await agents.check_intentions(await site.start("a"))
 
 
+@pytest.mark.cell(2)
+@pytest.mark.parametrize("version", releases_with("keys before raft"))
+async def test_a_deleted_key_from_before_raft_does_not_return_in_a_new_group(version):
+    with tempfile.TemporaryDirectory() as place:
+        shutil.move(unpack(version, "agent-raft", place) / "a", place)
+        shutil.rmtree(Path(place, "a/raft"))
+        async with agents.site_of_agents(version, "raft", Path(place), hosts=80) as site:
+            agent = await site.start("a")
+            await agent.says("kv/new", b"x")
+            assert (await agent.says("kv/?keys")).json == ["new"]
+
+
 @pytest.mark.cell(1)
 async def test_markers_that_a_rollback_has_left_behind_fail_no_check():
     """Releases up to 0.11.0 do not touch the folder `statuses`, even when a check reports."""

@@ -24,6 +24,11 @@ KEYS = {
     "service.key": "Hn4kS9xB2eQ7uZ0wMj5rFa8LcV1yTd6Gp3oKi0NhXsE=",
 }
 INTENTIONS = {"web": "allow", "*": "deny"}
+DENIAL = {
+    "Kind": "service-intentions",
+    "Name": "db",
+    "Sources": [{"Name": "web", "Action": "deny"}],
+}
 TAGS = {"rack": "7", "owner": "zoë"}
 TTL = {"TTL": "1h"}
 SERVICE = {"ID": "api-1", "Port": 81, "Address": "127.0.0.9", "Tags": ["v1"], "Meta": {"a": "b"}}
@@ -48,20 +53,27 @@ class Site:
             (folder / name).touch(0o600)
             (folder / name).write_text(key)
 
-    async def start(self, name, **settings):
+    @property
+    def has_denial(self):
+        """Whether the file of `a` denies a call that a command has allowed since."""
+        return self.kind == "plain" and has(self.version, "denials of files")
+
+    async def start(self, name, *, raft=True, **settings):
         """The agent `d` is like `a`, but has new folders."""
         address, folder = self._hosts[name], self.folder
         options = [f"--dns={address}:8600", f"--key-file={folder}/pool.key"]
-        if self.kind == "raft":
+        if self.kind == "raft" and raft:
             options.append(f"--raft={folder}/{name}/raft")
             settings["raft_expect"] = 1
         elif self.kind == "signed":
             settings["service_key_file"] = f"{folder}/service.key"
-        elif name in "ac":
+        elif self.kind == "plain" and name in "ac":
             options += [f"--wan={address}:8302", f"--wan-key-file={folder}/wan.key"]
         if name == "a":
             settings["tags_file"] = f"{folder}/a/tags.json"
             settings["service"] = {"name": "web", "check": {"ttl": "1h"}}
+            if self.has_denial:
+                settings.setdefault("config_entries", {"bootstrap": [DENIAL]})
         (file := folder / f"{name}.json").touch(0o600)
         file.write_text(json.dumps(settings))
         agent = Agent(name, address, folder, f"--config-file={file}", *options)
@@ -92,7 +104,34 @@ async def has_neighbors(agent):
     await until(look, WITHIN, every=0.1)
 
 
+async def delete_a_key_from_before_raft(site):
+    """It stays in the state file, beside the record that a group has had it."""
+    agent = await site.start("a", raft=False)
+    await agent.says("kv/before-raft", b"x")
+    await agent.stop()
+    agent = await site.start("a")
+    assert (await agent.says("kv/before-raft?raw")).body == b"x"
+    assert (await ask(agent.address, "kv/before-raft", method="DELETE")).status == 200
+    await agent.stop()
+
+
+async def override_the_denial(site):
+    """The rule is older than the denial, so only a record tells that the denial has applied."""
+    path = "connect/intentions/exact?source=web&destination=db"
+    agent = await site.start("a", config_entries={})
+    await agent.says(path, {"Action": "allow"})
+    await agent.stop()
+    agent = await site.start("a")
+    assert (await agent.says(path)).json["Action"] == "deny"
+    await agent.says(path, {"Action": "allow"})
+    await agent.stop()
+
+
 async def write(site):
+    if site.kind == "raft" and has(site.version, "keys before raft"):
+        await delete_a_key_from_before_raft(site)
+    if site.has_denial:
+        await override_the_denial(site)
     version, agent = site.version, await site.start("a")
     for key, (value, flags) in {**keys_of(version), "deleted": (b"x", 0)}.items():
         await agent.says(f"kv/{quote(key)}?flags={flags}", value)

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import gossip
 from gossip.sim import scenario
-from tests.recorded import shop
+from tests.recorded import diary, shop
 from tests.recorded.recordings import has, host, records_of
 from tests.support.waiting import until
 
@@ -128,8 +128,15 @@ async def write_raft(folder, version):
     (folder / "facts.json").write_text(json.dumps({"versions": versions, "fence": fence}))
 
 
+async def fill_store(store, version):
+    """Returns the last slot of the shop's job."""
+    if has(version, "diary"):
+        await diary.fill(store)
+    return await shop.fill(store)
+
+
 async def write_store(folder, version):
-    (folder / "last_slot").write_text(str(await shop.fill(folder / "store")))
+    (folder / "last_slot").write_text(str(await fill_store(folder / "store", version)))
     if has(version, "backup"):
         command(version, "store", "backup", "--store", folder / "store", folder / "backup")
 
@@ -143,7 +150,7 @@ async def main(version, place, database):
         await write(folder, version)
     if has(version, "store"):
         (folder := Path(place, "postgres")).mkdir()
-        (folder / "last_slot").write_text(str(await shop.fill(database)))
+        (folder / "last_slot").write_text(str(await fill_store(database, version)))
 
 
 if __name__ == "__main__":

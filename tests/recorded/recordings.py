@@ -26,6 +26,10 @@ FIRST_RELEASE = {
     "deleted initial entries": "0.6.0",
     "remembered members": "0.9.0",
     "backup": "0.13.0",
+    "checksum of a backup": "0.14.0",
+    "diary": "0.14.0",
+    "denials of files": "0.14.0",
+    "keys before raft": "0.14.0",
 }
 RECORDS = {"flag": b"on", "binär": bytes(range(256)), "empty": b"", "large": b"large" * 20_000}
 

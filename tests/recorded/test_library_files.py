@@ -10,7 +10,7 @@ import pytest
 
 import gossip
 from gossip.sim import scenario
-from tests.recorded import library, shop
+from tests.recorded import diary, library, shop
 from tests.recorded.recordings import (
     FOLDER,
     ROOT,
@@ -90,3 +90,25 @@ async def test_a_backup_is_restored_whole(version, tmp_path):
     folder, restored = unpack(version, "store", tmp_path), tmp_path / "restored"
     await asyncio.to_thread(library.command, version, "store", "copy", folder / "backup", restored)
     await shop.check(version, restored, int((folder / "last_slot").read_text()), 5)
+
+
+@pytest.mark.parametrize("version", releases_with("checksum of a backup"))
+async def test_the_checksum_of_a_backup_reveals_damage(version, tmp_path):
+    file = unpack(version, "store", tmp_path) / "backup/store.db"
+    file.write_bytes(file.read_bytes().replace(b"call Bo", b"call Jo"))
+    with pytest.raises(gossip.ConfigError, match="damaged backup"):
+        await diary.read(file.parent)
+
+
+@pytest.mark.parametrize("version", releases_with("diary"))
+async def test_a_stored_time_has_its_zone(version, tmp_path):
+    reminder = await diary.read(unpack(version, "store", tmp_path) / "store")
+    assert reminder == diary.Reminder(diary.AT, "call Bo")
+    assert reminder.at.tzinfo == diary.AT.tzinfo
+
+
+@pytest.mark.parametrize("version", releases_with("diary"))
+async def test_the_stored_names_refuse_a_version_that_has_renamed_a_field(version, tmp_path):
+    store = unpack(version, "store", tmp_path) / "store"
+    with pytest.raises(gossip.StateError, match=r"cannot start: .*\btext\b"):
+        await diary.read(store, diary.RenamedField)

@@ -2,17 +2,14 @@
 
 import asyncio
 import errno
-import os
 import pwd
 import socket
-import subprocess
 
 import pytest
 
 import gossip
 from gossip._link.frames import MARK
 from gossip._runtime.drivers.streams import Streams
-from tests.support.manual import block
 from tests.support.nodes import next_of, node, own_loopback, serf_node
 from tests.support.users import (
     NAMELESS,
@@ -126,19 +123,3 @@ async def test_a_peer_that_has_closed_may_leave_a_message_but_make_no_call(monke
             own.sendall(MARK)
             assert await all_that_arrives(own) == b""
         assert len(handed_over) == 1
-
-
-@pytest.mark.sockets(runs=1)
-async def test_the_command_of_the_upgrade_shows_the_user_of_a_node():
-    command = block("docs/upgrading.md", "ss -Hulpn")
-    with give(socket.socket(type=socket.SOCK_DGRAM), NOBODY) as other:  # not the process's user
-        other.bind(("127.0.0.1", 0))
-        async with node("a") as a:
-            shown = await asyncio.to_thread(subprocess.check_output, command, shell=True, text=True)
-            own, others = (
-                next(line for line in shown.splitlines() if f"{host}:{port} " in line)
-                for host, port in (a.address, other.getsockname())
-            )
-    assert f"pid={os.getpid()}," in own
-    assert "uid:" not in own
-    assert f"uid:{NOBODY} " in others

@@ -6,6 +6,7 @@ and imports a module when one of its names is first used.
 
 from gossip._app.app import App as App
 from gossip._app.cache.cache import Cache as Cache
+from gossip._app.entries.mapping import Entries as Entries
 from gossip._app.execution.tracing import traceparent as traceparent
 from gossip._app.functions.function import Function as Function
 from gossip._app.presence.presence import Presence as Presence

@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 
 from gossip._app import limits
 from gossip._app.context import AppContext
-from gossip._app.entries.entries import equal_keys, own_key
+from gossip._app.entries.local_entries import equal_keys, own_key
 from gossip._app.functions.executor import Executor
 from gossip._app.tasks.keys import KeyListener, Keys
 

@@ -70,17 +70,12 @@ class SharedScans(Feature[None]):
 
 
 class Scans:
-    """The scans that one dict needs. Run one at a time.
-
-    Attributes:
-        progress: grows while another member's scan for this member advances.
-    """
+    """The scans that one dict needs. Run one at a time."""
 
     def __init__(self, shared: SharedScans, owners: Callable[[], Servers]) -> None:
         self._shared, self._app, self._owners = shared, shared.app, owners
         self._timeouts_of_calls: list[float] = []
         self._changed = asyncio.Event()  # a fetch has ended, or a call has shortened the timeout
-        self.progress = 0
 
     @contextmanager
     def awaited(self, timeout: float) -> Iterator[None]:
@@ -140,7 +135,6 @@ class Scans:
             previous = page = await self._fetch(peer, space, progress_at)
             while True:
                 if page.rows or page.progress != previous.progress:
-                    self.progress += 1
                     yield [Row(key, version) for key, version in page.rows]
                     progress_at = now()
                 if page.is_last:

@@ -11,9 +11,7 @@ from __future__ import annotations
 import reprlib
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
-from contextlib import suppress
-from itertools import islice
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any, Protocol
 from uuid import UUID
 
@@ -24,7 +22,7 @@ from gossip._app.ownership.view import key_bytes
 from gossip._app.values.codec import first_scalar
 from gossip._app.values.entry_codec import EntryCodec
 from gossip._util.text import listed
-from gossip.errors import ArgumentError, UnavailableError
+from gossip.errors import ArgumentError, StateError, UnavailableError
 
 _MISSING = object()
 
@@ -92,24 +90,26 @@ class EntryListener(Protocol):
         """The entry is due to expire, but a task or a call still uses it."""
 
 
-class Entries:
+class LocalEntries:
     """Use it only on the node's loop. The program's threads may change `values` at any time.
 
     Args:
         app: the running app.
         name: the name of a function that uses the dict, for messages.
-        values: the program's dict.
+        values: the dict inside of the program's `Entries`.
         codec: for `(key, value)` pairs.
 
     Attributes:
+        mapping: what the functions have declared as `handover`.
         unread: the entries that cannot be decoded, by key. A UUID is there as its text.
         provisional: the keys whose entries give way to any entry in use: those with which the dict
-            began, and those that a call has added in a member that does not own them.
+            began, copies, and those that a call without a key has written after they had moved.
         listeners: a listener for each task that declares this dict as its `keys`, and for each
             function with `due`.
         timed: for each such function, whether the entry of a key has a time.
         globals: the variables through which the functions use the dict.
         refusal: why this version must read no entry, if it must not; see schemas.py.
+        moves: grows whenever the app adds or removes an entry that is not deleted.
         received: how many entries have arrived.
         discarded: how many entries were lost.
     """
@@ -119,6 +119,8 @@ class Entries:
     ) -> None:
         self._app, self.name, self.codec = app, name, codec
         self.values = values
+        self.mapping: object = None
+        self.moves = 0
         self.unread: dict[Any, Unread] = {}
         self.provisional: set[Any] = set()
         self.listeners: list[EntryListener] = []
@@ -127,7 +129,6 @@ class Entries:
         self.received = self.discarded = 0
         self._unread_bytes = 0
         self._unread_problem = self.refusal = ""
-        self._length = len(values)  # when it was last seen; if it has grown, a call added a key
         self._calls = self._next_check = 0
         self._reports: Counter[str] = Counter()
         self._dropped: set[str] = set()
@@ -159,7 +160,6 @@ class Entries:
             self.values.pop(key, None)
             self.provisional.discard(key)
             self.announce(key_bytes(key))
-        self._length = len(self.values)
 
     def announce(self, key: bytes) -> None:
         for listener in self.listeners:
@@ -170,7 +170,8 @@ class Entries:
         try:
             return key_bytes(key)
         except ArgumentError as error:
-            self._report_other_key(key, f": {error}")
+            text = f"cannot move or store the entry {reprlib.repr(key)} of {self.name}: {error}"
+            self.report("key", text)
             return None
 
     # Entries that leave.
@@ -181,6 +182,7 @@ class Entries:
         Returns the entries for `put_back`, their encodings, and the keys that were provisional.
         It leaves out an entry that is gone, or cannot be sent.
         """
+        self.moves += 1
         taken, encoded, size, provisional = {}, [], 0, set()
         pop, encode, now = self.values.pop, self._encode, time.perf_counter
         ends, most = now() + limits.SLICE_SECONDS, limits.ENTRY_BYTES_MAX
@@ -208,7 +210,6 @@ class Entries:
             encoded.append(data)
             if (size := size + len(data)) > limits.BATCH_BYTES or now() > ends:
                 break
-        self._length = len(self.values)
         return taken, encoded, provisional
 
     def copy(self, key: bytes) -> dict[object, bytes]:
@@ -223,10 +224,10 @@ class Entries:
 
     def put_back(self, key: object, value: object, is_provisional: bool = False) -> None:
         """Undoes `take`, unless the key has a new entry in use."""
+        self.moves += 1
         if type(value) is not Unread:
             if key not in self.values or (key in self.provisional and not is_provisional):
                 self._put(key, value, is_provisional)
-            self._length = len(self.values)
         elif key not in self.unread:
             self._put_unread(key, value)
 
@@ -298,6 +299,7 @@ class Entries:
     ) -> None:
         """Stores what `read` has returned. If a key has an entry in use already, that one stays,
         unless `replace` is true. The entries of `provisional` only fill keys that have none."""
+        self.moves += 1
         values, kept = self.values, 0
         is_plain = not (provisional or self.provisional or self.listeners)
         for key, value in entries:
@@ -329,7 +331,6 @@ class Entries:
                 self.discard(sender, f"{full}: {self._unread_problem}")
                 continue
             self.received += 1
-        self._length = len(values)
         if kept:
             self.report(
                 "unread",
@@ -385,66 +386,40 @@ class Entries:
         self._unread_bytes -= _cost(value := self.unread.pop(key))
         return value
 
-    # Checks, so that the program is warned before the first deploy.
+    # Checks at the end of a call, so that the program learns of a mistake before the first deploy.
 
-    def after_call(self, key: bytes, argument: object, is_stray: Callable[[bytes], object]) -> None:
-        """Call this when the last running call for a key has ended.
+    def require_not_replaced(self, name: str, value: object) -> None:
+        """`value` is what the global variable `name` now has instead of the mapping."""
+        if issubclass(type(value), Mapping):
+            raise StateError(
+                f"the changes of {self.name} are neither moved nor stored, because another mapping "
+                f"was assigned to the variable {name}. Change the original instead"
+            )
 
-        Args:
-            key: the key of the call.
-            argument: the key as it was passed to the function.
-            is_stray: whether an entry under another key is in the wrong member, or is not saved.
-        """
-        if len(self.values) != self._length:
-            self.check_added_keys(is_stray, key, argument)
-        self._calls += 1
-        if self._calls > self._next_check:
-            self._try_to_encode(argument)
-
-    def last_keys(self, count: int) -> list[Any]:
-        """The keys that were added last, the newest first."""
-        with suppress(RuntimeError):  # a thread has just changed the dict
-            return [*islice(reversed(self.values), count)]
-        return []
-
-    def check_added_keys(
-        self, is_stray: Callable[[bytes], object], key: bytes | None = None, argument: object = None
-    ) -> None:
-        """See `after_call`. A call without a key passes only `is_stray`."""
-        length, self._length = self._length, len(self.values)
-        for each in self.last_keys(min(max(0, self._length - length), limits.BATCH_ENTRIES)):
-            if (data := self.key_bytes(each)) in (None, key) or not is_stray(data):
-                continue
-            self.provisional.add(each)
-            if key is not None:
-                self._report_other_key(each, f", but the call had {argument!r}")
-            elif not self.is_blank(data):
-                self._report_other_key(each, ", which another member owns, from a call by `at`")
-
-    def is_blank(self, key: bytes) -> bool:
-        """Whether the entry is what a read may have made: by a defaultdict, or `setdefault`."""
-        values, encode = self.values, self.codec.encode
+    def require_movable(self, key: object) -> None:
+        """Removes a new entry that cannot move, so that the next such call fails, too."""
+        value = self.values.get(key, _MISSING)
+        if value is _MISSING or self._app.store is not None:  # a store encodes it anyway
+            return
         try:
-            [alias] = (own_key(values, each) for each in equal_keys(key) if each in values)
-            make = getattr(values, "default_factory", None) or type(values[alias])
-            return encode((alias, make())) == encode((alias, values[alias]))
-        except Exception:  # the constructor of a user's class can raise anything
-            return False
+            self.codec.encode((own_key(self.values, key), value))
+        except ArgumentError as error:
+            self.values.pop(key, None)
+            raise StateError(
+                f"the new entry {reprlib.repr(key)} cannot move, and is removed: {error}. "
+                "Declare types that fit the entries, as in gossip.Entries[str, Room]()"
+            ) from None
 
-    def _try_to_encode(self, key: object) -> None:
-        """The checks become rarer, and large entries make them rarer still, so that they take
-        little time for each call."""
+    def after_call(self, key: object) -> None:
+        """Warns of an entry that can no longer move. The checks become rarer, and large entries
+        make them rarer still, so that they take little time for each call."""
+        self._calls += 1
+        if self._calls <= self._next_check:
+            return
         if (value := self.values.get(key, _MISSING)) is not _MISSING:
             size = len(self._encode(key, value, limits.ENTRY_BYTES_MAX) or b"")
             pause = min(self._calls, limits.CHECK_CALLS_MAX)
             self._next_check = self._calls + max(pause, size // limits.CHECK_BYTES_PER_CALL)
-
-    def _report_other_key(self, key: object, reason: str) -> None:
-        self.report(
-            "key",
-            f"has an entry of {self.name} under {reprlib.repr(key)}{reason}. Only an entry under "
-            "the first argument of an at_owner call follows it to a new owner, or into a store",
-        )
 
     def warn(self, kind: str, text: str) -> int:
         """Logs a problem of this dict, more and more rarely. Returns how often it has occurred."""

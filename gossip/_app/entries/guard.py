@@ -1,0 +1,145 @@
+"""Each worker has only a part of the entries, and they move. So code that uses an entry at any time
+reads a wrong value, or makes a change that is lost. The guard refuses such code.
+
+| code | may use |
+|---|---|
+| a call by key, of a function with this `handover` | the entry of its key |
+| a task for an entry | that entry |
+| a call without a key | the worker's part; see keyless_call.py |
+| any other call | nothing |
+| other code, such as a thread without the call's context | an entry whose call runs now |
+
+No decision depends on who owns a key. So a test with one worker finds a wrong use, and a move
+never interrupts a right one.
+"""
+
+from __future__ import annotations
+
+import reprlib
+from typing import TYPE_CHECKING, NoReturn
+
+from gossip._app.functions import nesting
+from gossip._app.ownership.view import key_bytes
+from gossip._native.calls import Run
+from gossip.errors import ArgumentError, StateError
+
+if TYPE_CHECKING:
+    from gossip._app.entries.group import Group
+    from gossip._app.entries.keyless_call import KeylessCall
+
+
+class Guard:
+    """For one `Group`. Any thread may call its methods, which raise StateError. `GuardedDict`
+    admits the usual uses without them."""
+
+    def __init__(self, group: Group) -> None:
+        self._group = group
+
+    def require_read(self, key: object) -> None:
+        self._require_key(key, changes=False)
+
+    def require_write(self, key: object) -> None:
+        call = self._require_key(key, changes=True)
+        if call is not None and key not in self._group.entries.values and not call.may_add(key):
+            self._refuse(
+                f"{call.name} was called without a key, so it cannot add the entry "
+                f"{reprlib.repr(key)} to {self._name}. Add an entry in a call by at_owner, and "
+                "read one that may be missing with `get`"
+            )
+
+    def require_removal(self, key: object) -> None:
+        call = self._require_key(key, changes=True)
+        if call is not None and key in self._group.entries.values:
+            call.on_removal(key)
+
+    def require_all(self) -> None:
+        run = _executing_call()
+        if run is not None and run.key is None:
+            self._open(run, changes=False)
+            return
+        user = "code outside a call"
+        if run is not None:
+            user = f"the call of {run.served.spec.name} for {reprlib.repr(run.argument)}"
+        self._refuse(
+            f"{user} cannot use all entries of {self._name}, because each worker has only a part. "
+            "Use them in a function that you call by at_all, or use `.local` in a test or a gauge"
+        )
+
+    def _require_key(self, key: object, *, changes: bool) -> KeylessCall | None:
+        """Returns the current call, if it has no key."""
+        run = _executing_call()
+        if run is None:
+            if not self._is_held(key):
+                self._refuse(
+                    f"the entry {reprlib.repr(key)} of {self._name} cannot be used outside a call "
+                    "for that key, because another worker may have it. Use it in a function with "
+                    "this `handover` that you call by at_owner, or use `.local` in a test"
+                )
+        elif run.key is None:
+            return self._open(run, changes=changes)
+        elif run.served.mapping is not self._group.entries.mapping:
+            self._refuse_undeclared(run, f"use the entry {reprlib.repr(key)}")
+        elif _encoded(key) != run.key:
+            self._refuse(
+                f"the call of {run.served.spec.name} for {reprlib.repr(run.argument)} cannot use "
+                f"the entry {reprlib.repr(key)} of {self._name}, because another worker may have "
+                "it. Make that key the first argument of another call by at_owner"
+            )
+        return None
+
+    def _is_held(self, key: object) -> bool:
+        """Whether the entry is here, stays, and is saved afterwards. A task always holds its key,
+        so that counts only for the task's own code."""
+        group = self._group
+        data = _encoded(key)
+        if data in group.executing:
+            return True
+        link = group.app.name, group.name, data, group.app.local.name
+        return link in (nesting.held_by_callers.get() or ())
+
+    def _open(self, run: Run, *, changes: bool) -> KeylessCall:
+        """Admits a call without a key. One that has not waited for this group may lack entries."""
+        call: KeylessCall | None = run.keyless
+        if call is None or self._group not in call.groups:
+            self._refuse_undeclared(run, "use the entries")
+        if changes and run.served.group is not self._group:
+            self._refuse_undeclared(run, "change the entries")
+        call.used.add(self._group)
+        run.open(self._group.entries.mapping)
+        return call
+
+    def _refuse_undeclared(self, run: Run, what: str) -> NoReturn:
+        advice = f"Declare it with the same `handover=` as {self._group.name}"
+        if variable := self._variable:
+            advice = f"Declare it with `handover={variable}`"
+        if run.served.group.has_dict:
+            advice = f"Let it call a function of those entries, such as {self._group.name}"
+        self._refuse(
+            f"{run.served.spec.name} cannot {what} of {self._name}, which is not its `handover`. "
+            f"{advice}"
+        )
+
+    def _refuse(self, text: str) -> NoReturn:
+        """Also logs, because nobody may await a background task."""
+        self._group.entries.warn("refused", f"refuses a use of entries: {text}")
+        raise StateError(text)
+
+    @property
+    def _variable(self) -> str:
+        return next((name for _, name in self._group.entries.globals), "")
+
+    @property
+    def _name(self) -> str:
+        return self._variable or f"the handover of {self._group.name}"
+
+
+def _executing_call() -> Run | None:
+    run = nesting.caller.get()
+    return run if isinstance(run, Run) and run.is_executing else None
+
+
+def _encoded(key: object) -> bytes | None:
+    try:
+        return key_bytes(key)
+    except ArgumentError:
+        return None

@@ -1,0 +1,124 @@
+"""A call by `at` or `at_all` holds no key, so entries can move while it runs. The results of
+`at_all` would then miss an entry or count it twice, and a change could be lost.
+
+An error in the middle of the function could lose an entry that it has taken out. So such a call is
+refused before it begins, or fails after it has ended:
+
+* A call by `at_all` names its caller's view. It waits until this member has exactly the entries
+  that it owns in that view, and fails if it has used entries without that, or if some have moved.
+* A call may put back what it has removed, even if the key has moved since. It adds no other key,
+  because only the owner may, and the function cannot know the owner.
+* Once entries have moved, a missing key may be one of those. The write is then admitted, and gives
+  way to the entry that has moved.
+"""
+
+from __future__ import annotations
+
+import reprlib
+from collections.abc import Sequence
+
+from gossip._app.entries.group import Group
+from gossip._app.entries.local_entries import equal_keys
+from gossip._app.ownership.view import key_bytes
+from gossip.errors import ArgumentError, UnavailableError
+
+
+class KeylessCall:
+    """One such call of a function that may use entries. The guard calls `may_add` and `on_removal`
+    in any thread.
+
+    Args:
+        name: that of the function.
+        own: the group of the function. The call may change only its entries.
+        groups: those whose entries the call may read.
+        view: the `active_id` of the caller's view, for a call by `at_all`.
+
+    Attributes:
+        used: the groups whose entries the function has used.
+        failure: why the call must not be confirmed; `end` sets it.
+    """
+
+    def __init__(self, name: str, own: Group, groups: Sequence[Group], view: int | None) -> None:
+        self.name = name
+        self.groups = groups
+        self.used: set[Group] = set()
+        self.failure = ""
+        self._own = own
+        self._ownership = own.ownership
+        self._view = view
+        self._gaps: dict[Group, str] = {}  # why this member's part may be wrong
+        self._moves_before: dict[Group, int] = {}
+        self._removed: set[object] = set()
+        self._added: dict[bytes, object] = {}
+
+    async def wait_for_moves(self, seconds: float) -> None:
+        """Call this before the entries are loaded from a store."""
+        if (view := self._view) is None:
+            return
+        ownership = self._ownership
+        await self._own.app.until(
+            lambda: ownership.has_share_of(view) or ownership.has_left(view), seconds
+        )
+        if not ownership.has_share_of(view):
+            self._gaps = dict.fromkeys(self.groups, _MOVING)
+
+    def begin(self) -> None:
+        """Raises UnavailableError if the function has a `handover` that it could not use."""
+        for group in self.groups:
+            self._moves_before[group] = group.entries.moves
+            if self._view is not None and (gap := self._find_gap(group, self._view)):
+                self._gaps[group] = gap
+        if self._own in self._gaps:
+            raise UnavailableError(_describe(self._own, self._gaps[self._own]))
+
+    def _find_gap(self, group: Group, view: int) -> str:
+        if not self._ownership.has_share_of(view) or group.has_initial_entries_of_others():
+            return _MOVING
+        callees = self._ownership.view.servers(self.name).names
+        if lacking := {*group.owners().names}.difference(callees):
+            return f"{min(lacking)} has some of them, and lacks this function"
+        return ""
+
+    def on_removal(self, key: object) -> None:
+        self._removed.add(key)
+
+    def may_add(self, key: object) -> bool:
+        """Whether the function may write this key, which its dict lacks."""
+        entries = self._own.entries
+        try:
+            data = key_bytes(key)
+        except ArgumentError:
+            return False
+        aliases = equal_keys(data)
+        if not (self._removed.isdisjoint(aliases) and not entries.has_key(data)):
+            self._removed.difference_update(aliases)
+        elif entries.moves != self._moves_before[self._own]:
+            self._own.give_way(key)
+        else:
+            return False
+        self._added[data] = key
+        return True
+
+    def end(self) -> None:
+        """Call this when the function has ended, in whatever way."""
+        for group in self.groups:
+            if group in self.used and (gap := self._gaps.get(group) or self._gap_since(group)):
+                self.failure = _describe(group, gap)
+        strays = self._own.adopt(self._added.copy()) if self._added else ()
+        if strays and not self.failure:
+            self.failure = (
+                f"may lose its change of the entry {reprlib.repr(strays[0])}, which has moved "
+                "meanwhile. Call it again"
+            )
+
+    def _gap_since(self, group: Group) -> str:
+        """A store also reloads entries, which is no move."""
+        has_new_view = self._view not in (None, self._ownership.view.active_id)
+        return _MOVING if has_new_view and group.entries.moves != self._moves_before[group] else ""
+
+
+_MOVING = "they are moving. Call it again"
+
+
+def _describe(group: Group, gap: str) -> str:
+    return f"cannot show at_all each entry of {group.name} exactly once, because {gap}"

@@ -1,0 +1,78 @@
+# The methods of `gossip.Entries` that use one entry. They admit the usual uses by themselves, and
+# leave all others to _app/entries/guard.py.
+
+cdef object NO_DEFAULT = object()
+
+
+cdef class GuardedDict:
+    """The subclass has `_require_read`, `_require_write` and `_require_removal`, which take a key.
+
+    Each method ends in one operation of the dict, so that it is as safe beside threads.
+    """
+
+    cdef readonly object _local
+    cdef bint adds_missing      # as a defaultdict does
+
+    def __init__(self, local, bint adds_missing):
+        self._local, self.adds_missing = local, adds_missing
+
+    cdef inline bint is_own(self, Run run, key) except -1:
+        """Whether this is the entry of a call by key."""
+        if run is None or run.key is None or run.served.mapping is not self:
+            return False
+        return run.argument is key or (type(key) is str and run.argument == key)
+
+    cdef inline int require_read(self, key) except -1:
+        cdef Run run = executing_call()
+        if not (self.is_own(run, key) or (run is not None and run.opened == <void*>self)):
+            self._require_read(key)
+        return 0
+
+    cdef inline int require_write(self, key) except -1:
+        cdef Run run = executing_call()
+        if self.is_own(run, key):
+            return 0
+        if run is not None and run.opened == <void*>self and run.served.mapping is self:
+            if key in self._local:
+                return 0
+        self._require_write(key)
+        return 0
+
+    def __getitem__(self, key):
+        if self.adds_missing and key not in self._local:
+            self.require_write(key)
+        else:
+            self.require_read(key)
+        return self._local[key]
+
+    def __setitem__(self, key, value):
+        self.require_write(key)
+        self._local[key] = value
+
+    def __delitem__(self, key):
+        if not self.is_own(executing_call(), key):
+            self._require_removal(key)
+        del self._local[key]
+
+    def __contains__(self, key):
+        self.require_read(key)
+        return key in self._local
+
+    def get(self, key, default=None, /):
+        self.require_read(key)
+        return self._local.get(key, default)
+
+    def setdefault(self, key, default=None, /):
+        self.require_write(key)
+        return self._local.setdefault(key, default)
+
+    def pop(self, key, default=NO_DEFAULT, /):
+        if not self.is_own(executing_call(), key):
+            self._require_removal(key)
+        return self._local.pop(key) if default is NO_DEFAULT else self._local.pop(key, default)
+
+
+cdef inline Run executing_call():
+    """The call whose function the current code belongs to, or None."""
+    run = get_caller()
+    return <Run>run if type(run) is Run and (<Run>run).step == RUNS else None

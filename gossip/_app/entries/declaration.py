@@ -50,8 +50,16 @@ def _advice(function: Callable[..., object], handover: object) -> str:
         for node in _nodes_of(namespace) if names else ():
             if new := _rewrite(node, names, options.get("handover_type")):
                 place = f"{namespace['__file__']}, line {node.lineno}"
-                return f"In {place}, replace `{ast.unparse(node)}` with `{new}`"
+                advice = f"In {place}, replace `{ast.unparse(node)}` with `{new}`"
+                return advice + _missing_imports(new, namespace)
     return _EXAMPLE
+
+
+def _missing_imports(line: str, namespace: dict[str, Any]) -> str:
+    imports = [] if "gossip" in namespace else ["`import gossip`"]
+    if "[Any, Any]" in line and "Any" not in namespace:
+        imports.append("`from typing import Any`")
+    return f", and add {' and '.join(imports)}" if imports else ""
 
 
 def _nodes_of(namespace: dict[str, Any]) -> Iterator[ast.stmt]:

@@ -6,6 +6,8 @@ refused before it begins, or fails after it has ended:
 
 * A call by `at_all` names its caller's view. It waits until this member has exactly the entries
   that it owns in that view, and fails if it has used entries without that, or if some have moved.
+* A function with `handover` waits until no entry here is provisional, because its change would give
+  way with that entry. A call by `at_all` waits for that, too.
 * A call may put back what it has removed, even if the key has moved since. It adds no other key,
   because only the owner may, and the function cannot know the owner.
 * Once entries have moved, a missing key may be one of those. The write is then admitted, and gives
@@ -20,7 +22,7 @@ from collections.abc import Sequence
 from gossip._app.entries.group import Group
 from gossip._app.entries.local_entries import equal_keys
 from gossip._app.ownership.view import key_bytes
-from gossip.errors import ArgumentError, UnavailableError
+from gossip.errors import ArgumentError, RequestError, UnavailableError
 
 
 class KeylessCall:
@@ -35,49 +37,51 @@ class KeylessCall:
 
     Attributes:
         used: the groups whose entries the function has used.
-        failure: why the call must not be confirmed; `end` sets it.
     """
 
     def __init__(self, name: str, own: Group, groups: Sequence[Group], view: int | None) -> None:
         self.name = name
         self.groups = groups
         self.used: set[Group] = set()
-        self.failure = ""
         self._own = own
         self._ownership = own.ownership
         self._view = view
         self._gaps: dict[Group, str] = {}  # why this member's part may be wrong
         self._moves_before: dict[Group, int] = {}
+        self._failure = ""
         self._removed: set[object] = set()
         self._added: dict[bytes, object] = {}
 
     async def wait_for_moves(self, seconds: float) -> None:
         """Call this before the entries are loaded from a store."""
-        if (view := self._view) is None:
-            return
-        ownership = self._ownership
-        await self._own.app.until(
-            lambda: ownership.has_share_of(view) or ownership.has_left(view), seconds
-        )
-        if not ownership.has_share_of(view):
-            self._gaps = dict.fromkeys(self.groups, _MOVING)
+
+        def is_ready() -> bool:
+            if self._view is not None and self._ownership.has_left(self._view):
+                return True  # it would wait in vain
+            return not any(map(self._is_moving, self.groups))
+
+        if not is_ready():
+            await self._own.app.until(is_ready, seconds)
+        self._gaps = dict.fromkeys(filter(self._is_moving, self.groups), _MOVING)
+
+    def _is_moving(self, group: Group) -> bool:
+        if self._view is None:
+            return group is self._own and group.has_provisional_entries()
+        return group.has_provisional_entries() or not self._ownership.has_share_of(self._view)
 
     def begin(self) -> None:
         """Raises UnavailableError if the function has a `handover` that it could not use."""
         for group in self.groups:
             self._moves_before[group] = group.entries.moves
-            if self._view is not None and (gap := self._find_gap(group, self._view)):
-                self._gaps[group] = gap
+            if self._is_moving(group):
+                self._gaps[group] = _MOVING
+            elif self._view is not None and (lacking := self._owners_without_function(group)):
+                self._gaps[group] = f"{min(lacking)} has some of them, and lacks this function"
         if self._own in self._gaps:
             raise UnavailableError(_describe(self._own, self._gaps[self._own]))
 
-    def _find_gap(self, group: Group, view: int) -> str:
-        if not self._ownership.has_share_of(view) or group.has_initial_entries_of_others():
-            return _MOVING
-        callees = self._ownership.view.servers(self.name).names
-        if lacking := {*group.owners().names}.difference(callees):
-            return f"{min(lacking)} has some of them, and lacks this function"
-        return ""
+    def _owners_without_function(self, group: Group) -> set[str]:
+        return {*group.owners().names}.difference(self._ownership.view.servers(self.name).names)
 
     def on_removal(self, key: object) -> None:
         self._removed.add(key)
@@ -90,7 +94,7 @@ class KeylessCall:
         except ArgumentError:
             return False
         aliases = equal_keys(data)
-        if not (self._removed.isdisjoint(aliases) and not entries.has_key(data)):
+        if entries.has_key(data) or not self._removed.isdisjoint(aliases):
             self._removed.difference_update(aliases)
         elif entries.moves != self._moves_before[self._own]:
             self._own.give_way(key)
@@ -103,13 +107,16 @@ class KeylessCall:
         """Call this when the function has ended, in whatever way."""
         for group in self.groups:
             if group in self.used and (gap := self._gaps.get(group) or self._gap_since(group)):
-                self.failure = _describe(group, gap)
-        strays = self._own.adopt(self._added.copy()) if self._added else ()
-        if strays and not self.failure:
-            self.failure = (
-                f"may lose its change of the entry {reprlib.repr(strays[0])}, which has moved "
-                "meanwhile. Call it again"
-            )
+                self._failure = _describe(group, gap)
+
+    async def confirm(self) -> None:
+        """Follows `end`, when the call is no reader any more. Raises RequestError."""
+        strays = await self._own.adopt(self._added.copy()) if self._added else []
+        if self._failure:
+            raise RequestError(self._failure)
+        if strays:
+            entry = f"the entry {reprlib.repr(strays[0])} of {self._own.name}"
+            raise RequestError(f"may lose its change of {entry}, which has moved meanwhile")
 
     def _gap_since(self, group: Group) -> str:
         """A store also reloads entries, which is no move."""
@@ -121,4 +128,4 @@ _MOVING = "they are moving. Call it again"
 
 
 def _describe(group: Group, gap: str) -> str:
-    return f"cannot show at_all each entry of {group.name} exactly once, because {gap}"
+    return f"could miss or repeat entries of {group.name}, because {gap}"

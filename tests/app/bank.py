@@ -21,7 +21,8 @@ class Bank:
 
     def declare(self, app, worker):
         worker.settings["store"] = "postgresql://db/bank"
-        worker.accounts = accounts = {}
+        accounts = gossip.Entries[int, int]()
+        worker.accounts = accounts.local
 
         @app.function(handover=accounts)
         async def add(account: int, amount: int) -> None:

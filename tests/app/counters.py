@@ -1,9 +1,10 @@
-"""Small programs with a `handover` dict in a store, and helpers that deploy and inspect them."""
+"""Small programs with entries in a store, and helpers that deploy and inspect them."""
 
 from collections import Counter
 from functools import partial
 from typing import Any
 
+import gossip
 from gossip._app.values.codec import unpack
 from gossip._store.model import model_at
 from tests.app.pool import on
@@ -14,8 +15,10 @@ KEYS = [f"k{number}" for number in range(40)]
 
 
 def counter(app, worker, *, store=URL, names=("count",), defaults=(), **options):
+    """Returns the `Entries`, for further functions."""
     worker.settings = {"store": store or ""}
-    worker.views = views = Counter(dict(defaults))
+    views = gossip.Entries[str, int](Counter(dict(defaults)))
+    worker.views = views.local
     for name in names:
 
         async def count(page: str, by: int = 1) -> int:
@@ -24,16 +27,19 @@ def counter(app, worker, *, store=URL, names=("count",), defaults=(), **options)
             return views[page]
 
         count.__name__ = name
-        worker.count = app.function(handover=views, handover_type=Counter[str], **options)(count)
+        worker.count = app.function(handover=views, **options)(count)
+    return views
 
 
 def program(app, worker, *, values=Any, **options):
     """Its function runs the code that a test has put into `worker.code`."""
-    worker.settings, worker.entries = {"store": URL}, {}
+    worker.settings = {"store": URL}
+    entries = gossip.Entries[str | int, values]()
+    worker.entries = entries.local
 
-    @app.function(handover=worker.entries, handover_type=dict[str | int, values], **options)
+    @app.function(handover=entries, **options)
     async def count(key: str | int) -> str:
-        return repr(worker.code(worker.entries))
+        return repr(worker.code(entries))
 
     def run(code, key="k"):
         worker.code = code

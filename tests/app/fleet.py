@@ -5,6 +5,7 @@ import random
 from collections import Counter, defaultdict
 from contextlib import contextmanager
 
+import gossip
 from gossip._app.ownership.view import Servers
 from tests.app.counters import URL
 from tests.app.pool import Pool, on
@@ -31,11 +32,12 @@ class Fleet:
         self.wrong = []
 
     def declare(self, app, worker, has_task=True):
-        """The forms are `list`, `dict` and `stored dict`."""
-        worker.entries = entries = {}
+        """The forms are `list`, `dict` and `stored dict`. Returns the `Entries`."""
+        entries = gossip.Entries[str, int]()
+        worker.entries = entries.local
         worker.settings = {"store": URL} if self.form == "stored dict" else {}
 
-        @app.function(handover=entries, handover_type=dict[str, int])
+        @app.function(handover=entries)
         async def add(key: str, by: int = 0) -> int:
             entries[key] = entries.get(key, 0) + by
             return entries[key]
@@ -47,16 +49,17 @@ class Fleet:
                 finally:
                     await asyncio.sleep(self.clean_up(key))
                     if self.form != "list":
-                        self._count(key, worker)
+                        self._count(key, worker, entries)
 
         worker.add = add
         if has_task:
             app.task(keys=self.keys if self.form == "list" else entries, **self.options)(poll)
+        return entries
 
-    def _count(self, key, worker):
-        if worker.entries.get(key) != self.polls[key]:
+    def _count(self, key, worker, entries):
+        if entries.get(key) != self.polls[key]:
             self.wrong.append(f"{worker.name} lacks the changes of {key}")
-        self.polls[key] = worker.entries[key] = worker.entries.get(key, 0) + 1
+        self.polls[key] = entries[key] = entries.get(key, 0) + 1
 
     @contextmanager
     def running(self, key, worker):

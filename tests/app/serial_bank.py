@@ -4,6 +4,7 @@ import asyncio
 import time
 from functools import partial
 
+import gossip
 from gossip._app.ownership.view import Servers
 from tests.app.pool import Pool, on
 
@@ -22,10 +23,12 @@ class Bank(Pool):
 
     def _declare(self, app, worker, options):
         worker.settings, worker.tasks = {"store": self.store}, []
-        worker.balances = balances = {}
-        shared = {"handover": balances, "handover_type": dict[str, int]}
-        function = app.function(**shared, raises=PermissionError, **{"serial": False} | options)
-        reader = app.function(**shared, serial=False)
+        balances = gossip.Entries[str, int]()
+        worker.balances = balances.local
+        function = app.function(
+            handover=balances, raises=PermissionError, **{"serial": False} | options
+        )
+        reader = app.function(handover=balances, serial=False)
 
         @function
         async def deposit(key: str, seconds: float = 0.01, note: object = None) -> int:

@@ -95,15 +95,19 @@ class Site:
 
     def _declare_functions(self, app, worker, version):
         for group in VERSIONS[version]:
-            rooms = worker.rooms if "bump" in group else {}
+            rooms = gossip.Entries[str, int]()
+            if "bump" in group:
+                worker.rooms = rooms.local
             for name in group:
+                self._declare_function(app, worker, name, rooms)
 
-                async def bump(key: str, seconds: float) -> None:
-                    await self._exclusively(key, worker, seconds)
-                    self.counts[key] = worker.rooms[key] = worker.rooms.get(key, 0) + 1
+    def _declare_function(self, app, worker, name, rooms):
+        async def bump(key: str, seconds: float) -> None:
+            await self._exclusively(key, worker, seconds)
+            self.counts[key] = rooms[key] = rooms.get(key, 0) + 1
 
-                bump.__name__ = name
-                setattr(worker, name, app.function(handover=rooms, timeout=5, serial=False)(bump))
+        bump.__name__ = name
+        setattr(worker, name, app.function(handover=rooms, timeout=5, serial=False)(bump))
 
     async def _exclusively(self, key, worker, seconds):
         self._check_owner(worker, key)

@@ -48,11 +48,12 @@ def wait_until(condition):
 
 @contextmanager
 def member(name, *seeds, serve=True):
-    app, counts, order = gossip.blocking.App("site"), {}, []
+    app, order = gossip.blocking.App("site"), []
+    counts = gossip.Entries[str, int]()
     began, may_end = threading.Event(), threading.Event()
     function = app.function(timeout=SECONDS_MAX)
 
-    @app.function(timeout=SECONDS_MAX, handover=counts, handover_type=dict[str, int], serial=False)
+    @app.function(timeout=SECONDS_MAX, handover=counts, serial=False)
     def count(key: str, waits: bool = False) -> int:
         if waits:
             began.set()

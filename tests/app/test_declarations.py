@@ -28,7 +28,9 @@ DECLARE = {
     "cache": lambda app, code=plain, ttl=1, **more: app.cache(ttl=ttl, **more)(code),
     "job": lambda app, code=plain, when=60, **more: app.every(when, **more)(code),
     "limit": lambda app, limit=1, per=1, **more: app.limit("logins", limit, per=per, **more),
-    "dict": lambda app, **more: app.function(**{"handover": {}, "serial": False} | more)(plain),
+    "dict": lambda app, **more: app.function(
+        **{"handover": gossip.Entries[str, int](), "serial": False} | more
+    )(plain),
 }
 
 
@@ -37,7 +39,7 @@ DECLARE = {
     [
         ("function", "timeout", [0.001, DAY], [-1, 0, DAY + 0.5, "5", None, float("nan")]),
         ("function", "concurrency", [1, 10_000], [-1, 0, 10_001, 1.5]),
-        ("dict", "handover", [{}, None], [[], set()]),
+        ("dict", "handover", [gossip.Entries[str, int](), None], [{}, [], set()]),
         ("dict", "expire_after", [0.001, 100 * YEAR], [-1, 0, 100 * YEAR + 1, True]),
         ("cache", "ttl", [0.001, float("inf")], [-1, 0, "5", float("nan")]),
         ("cache", "size", [1, 10**9], [-1, 0, 1.5]),

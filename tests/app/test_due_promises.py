@@ -56,8 +56,10 @@ class Seats(Pool):
         self.excused, self.killed = [], {}
 
     def _declare(self, app, worker):
-        worker.settings, worker.holds = {"store": self.store}, (holds := {})
-        function = partial(app.function, handover=holds, handover_type=dict[str, Hold], serial=True)
+        worker.settings = {"store": self.store}
+        holds = gossip.Entries[str, Hold]()
+        worker.holds = holds.local
+        function = partial(app.function, handover=holds, serial=True)
 
         @function()
         async def change(seat: str, number: int, seconds: float | None, is_new: bool) -> bool:

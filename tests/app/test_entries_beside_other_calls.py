@@ -18,14 +18,14 @@ once = gossip.sim.test(seeds=1)
 
 
 def with_long_poll(app, worker):
-    counter(app, worker)
+    views = counter(app, worker)
 
-    @app.function(handover=worker.views, timeout=60, serial=False)
+    @app.function(handover=views, timeout=60, serial=False)
     async def wait_for(page: str, least: int) -> int:
         for _ in range(300):
-            if worker.views[page] < least:
+            if views[page] < least:
                 await asyncio.sleep(0.1)
-        return worker.views[page]
+        return views[page]
 
     worker.wait_for = wait_for
 
@@ -87,13 +87,13 @@ async def test_after_a_conflict_the_calls_that_wait_for_a_long_call_say_why(worl
 @once
 async def test_a_call_waits_while_another_has_left_the_entry_unfit_for_a_moment(world):
     def declare(app, worker):
-        counter(app, worker)
+        views = counter(app, worker)
 
-        @app.function(handover=worker.views, serial=False)
+        @app.function(handover=views, serial=False)
         async def change(page: str) -> None:
-            worker.views[page] = None
+            views[page] = None
             await asyncio.sleep(0.05)
-            worker.views[page] = 5
+            views[page] = 5
 
         worker.change = change
 

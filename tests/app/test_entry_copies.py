@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+import gossip
 from gossip._app.entries.readers import Readers
 from tests.app.pool import Pool, on, story_test
 
@@ -13,10 +14,11 @@ ROOMS = [f"room{number}" for number in range(30)]
 
 def rooms(app, worker, *, clean_up=60.0, deletes=False, initial=(), size=0):
     """The clean-up of a task in w0 is slow, and changes the entry before and after its wait."""
-    worker.rooms = rooms = dict.fromkeys(initial, "initial")
+    rooms = gossip.Entries[str, str](dict.fromkeys(initial, "initial"))
+    worker.rooms = rooms.local
     worker.started = {}
 
-    @app.function(handover=rooms, handover_type=dict[str, str], timeout=60, serial=False)
+    @app.function(handover=rooms, timeout=60, serial=False)
     async def use(room: str, seconds: float = 0) -> str:
         found = rooms.setdefault(room, "open")
         await asyncio.sleep(seconds)

@@ -2,6 +2,7 @@
 
 import asyncio
 from functools import partial
+from typing import Any
 
 import pytest
 
@@ -23,7 +24,8 @@ with_and_without_store = pytest.mark.parametrize("store", [None, URL])
 def rooms(app, worker, *, store, log, initial=(), last_call=False, saves=False, **options):
     """The task of a room adds 1 to it every second."""
     worker.settings = {"store": store} if store else {}
-    worker.rooms = rooms = {key: [0] for key in initial}
+    rooms = gossip.Entries[str | int, list[int]]({key: [0] for key in initial})
+    worker.rooms = rooms.local
 
     @app.task(keys=rooms)
     async def poll(key):
@@ -38,7 +40,7 @@ def rooms(app, worker, *, store, log, initial=(), last_call=False, saves=False, 
         finally:
             log.append(("end", key, await count.at_owner(key) if last_call else room[0]))
 
-    @app.function(handover=rooms, handover_type=dict[str | int, list[int]], **options)
+    @app.function(handover=rooms, **options)
     async def count(key: str | int, close: bool = False) -> int:
         return (rooms.pop(key) if close else rooms.setdefault(key, [0]))[0]
 
@@ -188,9 +190,9 @@ async def test_the_calls_of_tasks_for_their_own_keys_wait_for_concurrency(world,
 
     def declare(app, worker):
         worker.settings = {"store": store} if store else {}
-        entries = dict.fromkeys(range(6), 0)
+        entries = gossip.Entries[int, int](dict.fromkeys(range(6), 0))
 
-        @app.function(handover=entries, handover_type=dict[int, int], concurrency=2, serial=False)
+        @app.function(handover=entries, concurrency=2, serial=False)
         async def save(key: int) -> None:
             inside.add(key)
             counts.append(len(inside))
@@ -239,13 +241,13 @@ async def test_an_expired_entry_is_deleted_within_an_eighth_of_its_lifetime(worl
 
 @pytest.mark.parametrize("task_first", [False, True])
 def test_the_dict_of_a_function_with_failover_is_refused(task_first):
-    app, entries = gossip.App("site"), {}
+    app, entries = gossip.App("site"), gossip.Entries[str, int]()
 
     async def code(key: str) -> None:
         pass
 
     task = app.task(keys=entries)
-    function = app.function(handover=entries, handover_type=dict[str, int], failover=True)
+    function = app.function(handover=entries, failover=True)
     first, second = (task, function) if task_first else (function, task)
     first(code)
     with pytest.raises(gossip.ArgumentError, match="failover=True"):
@@ -255,7 +257,8 @@ def test_the_dict_of_a_function_with_failover_is_refused(task_first):
 def feeds(app, worker, *, period):
     """The task of a feed assigns its entry, and does not change it in place."""
     worker.settings = {"store": URL}
-    worker.cursors = cursors = {}
+    cursors = gossip.Entries[Any, Any]()
+    worker.cursors = cursors.local
     worker.starts = 0
 
     @app.task(keys=cursors)
@@ -305,7 +308,8 @@ async def test_an_entry_and_its_task_return_if_the_store_refuses_the_deletion(wo
 async def test_a_worker_that_waits_for_keys_saves_only_the_entries_of_its_tasks(world):
     def declare(app, worker):
         feeds(app, worker, period=10)
-        worker.results = results = {}
+        results = gossip.Entries[Any, Any]()
+        worker.results = results.local
 
         @app.function(handover=results, timeout=100, serial=False)
         async def render(key: str) -> None:

@@ -35,9 +35,10 @@ class Site:
         self.is_calling, self.collided = False, set()
 
     def _declare(self, app, worker):
-        worker.settings, lists = {"store": URL}, {}
+        worker.settings = {"store": URL}
+        lists = gossip.Entries[str, list[int]]()
 
-        @app.function(handover=lists, handover_type=dict[str, list[int]], failover=self.failover)
+        @app.function(handover=lists, failover=self.failover)
         async def change(key: str, kind: str, number: int) -> list[int]:
             assert self.calls[number].saw is None, "a call ran twice"
             self.calls[number].saw = apply(lists, key, kind, number)

@@ -14,7 +14,8 @@ from tests.app.versions import USERS, Deploys, function, shop
 
 async def start(world, name, store, *, has_dict=True, serve=True):
     """Returns "runs", or the text of the refusal."""
-    app, counts, outcome = gossip.App("test"), {}, []
+    app, outcome = gossip.App("test"), []
+    counts = gossip.Entries[str, int]()
 
     async def count(key: str) -> int:
         return counts.get(key, 0)

@@ -11,11 +11,13 @@ FILES = {
 from __future__ import annotations
 from dataclasses import dataclass
 
+import gossip
+
 @dataclass
 class Cart:
     items: list[str]
 
-carts: dict[str, Cart] = {}
+carts = gossip.Entries[str, Cart]()
 """,
     "shop/main.py": """
 import gossip
@@ -54,7 +56,7 @@ async def test_each_host_has_its_own_globals_and_typed_entries_move(world, tmp_p
     first, second = shops.values()
     for user in "abcdefgh":
         await on(first, first.add.at_owner(user, "tea"))
-    assert 0 < len(first.carts) == 8 - len(second.carts) < 8
+    assert 0 < len(first.carts.local) == 8 - len(second.carts.local) < 8
     await world.stop(first.host)
-    assert second.carts == dict.fromkeys("abcdefgh", second.Cart(["tea"]))
+    assert second.carts.local == dict.fromkeys("abcdefgh", second.Cart(["tea"]))
     assert "shop" not in sys.modules

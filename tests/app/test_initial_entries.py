@@ -14,13 +14,15 @@ once = gossip.sim.test(seeds=1)
 
 
 def coupons(app, worker, *, store=URL, initial=KEYS, value=50, **options):
-    worker.settings, worker.views = {"store": store or ""}, dict.fromkeys(initial, value)
+    worker.settings = {"store": store or ""}
+    views = gossip.Entries[str, int](dict.fromkeys(initial, value))
+    worker.views = views.local
 
-    @app.function(handover=worker.views, handover_type=dict[str, int], **options)
+    @app.function(handover=views, **options)
     async def spend(code: str, amount: int = 50) -> int:
-        amount = min(amount, left := worker.views.pop(code, 0))
+        amount = min(amount, left := views.pop(code, 0))
         if left > amount:
-            worker.views[code] = left - amount
+            views[code] = left - amount
         return amount
 
     worker.spend = spend

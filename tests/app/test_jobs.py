@@ -6,6 +6,7 @@ import sys
 import time
 from datetime import datetime, timedelta
 from functools import partial
+from typing import Any
 
 import pytest
 
@@ -297,15 +298,16 @@ async def test_a_stop_waits_for_its_group_but_its_entries_do_not(world):
             closed.append(self)
 
     def declare(app, worker):
-        worker.entries = {}
+        entries = gossip.Entries[Any, Any]()
+        worker.entries = entries.local
 
         @app.every(60, group=partial(SlowToClose, directory="raft", expect=1))
         async def job():
             pass
 
-        @app.function(handover=worker.entries)
+        @app.function(handover=entries)
         async def add(key: str) -> None:
-            worker.entries[key] = 1
+            entries[key] = 1
 
         worker.add = add
 

@@ -62,11 +62,12 @@ def received(monkeypatch):
 
 
 def with_function(app, worker):
-    worker.views = {}
+    views = gossip.Entries[str, int]()
+    worker.views = views.local
 
-    @app.function(handover=worker.views)
+    @app.function(handover=views)
     async def count(page: int) -> None:
-        worker.views[page] = worker.views.get(page, 0) + 1
+        views[page] = views.get(page, 0) + 1
 
     worker.count = count
 

@@ -3,6 +3,7 @@ orders; these are the ones that chance seldom finds, and what the promise must n
 
 import asyncio
 import itertools
+from typing import Any
 
 import pytest
 from fastapi import FastAPI
@@ -158,7 +159,8 @@ def shop(*functions, store=None, has_cart=True):
 
     def declare(app, worker):
         worker.settings["store"] = store
-        worker.carts = carts = {}
+        carts = gossip.Entries[Any, Any]()
+        worker.carts = carts.local
 
         async def put(user: int) -> None:
             carts[user] = 1

@@ -254,9 +254,9 @@ async def another(key: int) -> None: ...
 @story_test()
 async def test_a_member_that_only_calls_may_declare_a_function_with_a_dict_late(world):
     def declare(app, worker):
-        counts = {}
+        counts = gossip.Entries[int, int]()
 
-        @app.function(handover=counts, handover_type=dict[int, int])
+        @app.function(handover=counts)
         async def count(key: int) -> int:
             counts[key] = counts.get(key, 0) + 1
             return counts[key]

@@ -10,9 +10,11 @@ from tests.app.site import block_loop, cut
 
 
 def declare(app, worker):
-    worker.rooms, worker.go_on = {}, asyncio.Event()
+    rooms = gossip.Entries[str, int]()
+    worker.rooms = rooms.local
+    worker.go_on = asyncio.Event()
 
-    @app.function(handover=worker.rooms, handover_type=dict[str, int], timeout=600, serial=False)
+    @app.function(handover=rooms, timeout=600, serial=False)
     async def enter(room: str) -> None:
         await worker.go_on.wait()
 

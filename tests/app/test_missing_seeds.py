@@ -27,9 +27,9 @@ REFUSED_ELSEWHERE = Contact(gossip.Address("10.0.0.6", 7946), "refused")
 
 
 def counter(name="site"):
-    app, views = gossip.App(name), {}
+    app, views = gossip.App(name), gossip.Entries[str, int]()
 
-    @app.function(handover=views, handover_type=dict[str, int])
+    @app.function(handover=views)
     async def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]

@@ -3,6 +3,7 @@
 import asyncio
 import time
 from collections import Counter
+from typing import Any
 
 import pytest
 
@@ -18,9 +19,11 @@ from tests.app.site import block_loop
 
 def declaring(**options):
     def declare(app, worker):
-        worker.began, worker.entries, worker.tasks = [], {}, []
+        worker.began, worker.tasks = [], []
+        entries = gossip.Entries[Any, Any]()
+        worker.entries = entries.local
 
-        @app.function(handover=worker.entries, serial=False, **options)
+        @app.function(handover=entries, serial=False, **options)
         async def rest(key: int, seconds: float = 0, data: bytes = b"", size: int = 0) -> bytes:
             worker.began.append(key)
             if seconds:
@@ -229,7 +232,8 @@ async def test_an_endless_recursion_for_one_key_ends_at_the_limit(world, monkeyp
 @gossip.sim.test(seeds=1)
 async def test_a_task_that_outlives_its_call_waits_like_any_other_caller(world, through):
     def declare(app, worker):
-        worker.scores = scores = {}
+        scores = gossip.Entries[Any, Any]()
+        worker.scores = scores.local
 
         @app.function(handover=scores, serial=False)
         async def open_room(room: str) -> None:

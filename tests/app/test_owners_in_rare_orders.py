@@ -3,6 +3,7 @@
 import asyncio
 import itertools
 import random
+from typing import Any
 
 import pytest
 
@@ -18,7 +19,8 @@ from tests.app.site import KEYS, LIMIT, Site, block_loop, cut, never_at
 
 
 def declare(app, worker):
-    worker.rooms = rooms = {}
+    rooms = gossip.Entries[Any, Any]()
+    worker.rooms = rooms.local
 
     @app.function(handover=rooms, timeout=30, serial=False)
     async def bump(key: str, seconds: float) -> tuple[str, int]:

@@ -22,7 +22,7 @@ DIALOGUES = Path(__file__).with_name("dialogues")
 
 
 def declare(app, worker):
-    @app.function(handover={})
+    @app.function(handover=gossip.Entries[str, int]())
     async def count(page: str) -> None:
         pass
 

@@ -4,6 +4,7 @@ import asyncio
 import itertools
 import math
 from collections import Counter
+from typing import Any
 
 import pytest
 
@@ -47,7 +48,7 @@ class Site:
         worker.settings = {"state": True, "store": self.store}
         worker.limit = app.limit("logins", LIMIT, per=3600)
         worker.online = app.presence("online")
-        counts = {}
+        counts = gossip.Entries[Any, Any]()
 
         @app.function(handover=counts)
         async def count(key: str, more: int) -> int:

@@ -34,7 +34,8 @@ class History:
         self.errors = {}
 
     def declare(self, app, worker, *, newer=False):
-        worker.rooms = rooms = {}
+        rooms = gossip.Entries[str, int]()
+        worker.rooms = rooms.local
 
         async def count(key, id):
             self.runs[id] += 1

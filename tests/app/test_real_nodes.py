@@ -4,6 +4,7 @@ import inspect
 import queue
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import pytest
 from fastapi.testclient import TestClient
@@ -16,7 +17,8 @@ pytestmark = [pytest.mark.sockets, pytest.mark.usefixtures("gossip_isolated")]
 
 
 def make_app():
-    app, counts, lock = gossip.blocking.App("counts"), {}, threading.Lock()
+    app, lock = gossip.blocking.App("counts"), threading.Lock()
+    counts = gossip.Entries[Any, Any]()
 
     @app.function(handover=counts, concurrency=1, timeout=60, serial=False)
     def add(key: int, depth: int) -> int:

@@ -27,7 +27,7 @@ Role = enum.Enum("Role", {roles!r})
 class Account(BaseModel):
     role: Role | None = None
     {fields}
-accounts: dict[int, Account] = {{}}
+accounts = gossip.Entries[int, Account]()
 async def use(user, role, values):
     account = accounts.setdefault(user, Account())
     seen = account.role and account.role.name, [getattr(account, it) for it in {names}]

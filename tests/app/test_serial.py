@@ -410,7 +410,7 @@ async def test_a_store_lets_no_worker_stand_in_for_an_owner_that_lacks_the_funct
             async def read(key: int) -> None: ...
 
             worker.settings, change.__name__ = {"store": URL}, name
-            function = app.function(handover={}, handover_type=dict[int, int], serial=True)
+            function = app.function(handover=gossip.Entries[int, int](), serial=True)
             function(read)
             worker.change = function(change)
 
@@ -463,7 +463,7 @@ def test_a_function_that_could_bypass_the_turns_of_its_dict_is_refused(kind, ord
     async def read(key: str) -> None: ...
 
     message = "read shares its dict with write, which has serial=True. Give read serial=True"
-    app, shared = kind("shop"), {"handover": {}, "handover_type": dict[str, int]}
+    app, shared = kind("shop"), {"handover": gossip.Entries[str, int]()}
     (first, options), (second, later) = [(write, {"serial": True}), (read, {})][::order]
     app.function(**shared, **options)(first)
     with pytest.raises(gossip.ArgumentError, match=message):
@@ -503,8 +503,12 @@ async def decorated(key):
 @pytest.mark.parametrize("code", [awaits, enters, iterates, runs_in_a_thread, decorated])
 def test_a_function_of_a_dict_that_can_be_interrupted_must_say_whether_it_is_serial(kind, code):
     with pytest.raises(gossip.ArgumentError, match=r"Give it serial=True if .* or serial=False if"):
-        kind("shop").function(handover={})(code)
-    for options in {"handover": {}, "serial": True}, {"handover": {}, "serial": False}, {}:
+        kind("shop").function(handover=gossip.Entries[str, int]())(code)
+    for options in (
+        {"handover": gossip.Entries[str, int](), "serial": True},
+        {"handover": gossip.Entries[str, int](), "serial": False},
+        {},
+    ):
         kind("shop").function(**options)(code)
 
 
@@ -513,7 +517,7 @@ def test_an_async_function_that_never_waits_needs_no_option():
         async def method(self, key): ...
 
     for code in never_waits, Shop().method:
-        gossip.App("shop").function(handover={})(code)
+        gossip.App("shop").function(handover=gossip.Entries[str, int]())(code)
 
 
 @pytest.mark.parametrize(

@@ -190,4 +190,4 @@ async def test_a_deploy_under_long_calls_delays_none_and_runs_each_once(world, h
 @pytest.mark.parametrize("app", [gossip.App, gossip.blocking.App])
 def test_it_is_refused_with_a_handover_dict(app):
     with pytest.raises(gossip.ArgumentError, match="exclusive=False cannot be used with handover"):
-        app("test").function(exclusive=False, handover={})(lambda key: None)
+        app("test").function(exclusive=False, handover=gossip.Entries[str, int]())(lambda key: None)

@@ -14,9 +14,10 @@ story = gossip.sim.test(seeds=2)
 
 
 def declare(app, worker):
-    worker.views = views = {}
+    views = gossip.Entries[str, int]()
+    worker.views = views.local
 
-    @app.function(handover=views, handover_type=dict[str, int])
+    @app.function(handover=views)
     async def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]

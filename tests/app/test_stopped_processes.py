@@ -22,10 +22,10 @@ import asyncio, contextlib, signal, sys, uvicorn, gossip
 way, seed = sys.argv[1:]
 signal.signal(signal.SIGINT, signal.default_int_handler)
 api = gossip.blocking if way.startswith("blocking") else gossip
-site, views = api.App("site"), {}
+site, views = api.App("site"), gossip.Entries[str, int]()
 node = api.Node("old", bind="127.0.0.1:0", seeds=[seed], handle_signals="handled" in way)
 
-@site.function(handover=views, handover_type=dict[str, int], serial=False)
+@site.function(handover=views, serial=False)
 def count(page: str) -> int:
     views[page] = views.get(page, 0) + 1
     return views[page]
@@ -79,9 +79,10 @@ PAGES = [f"page-{number}" for number in range(40)]
 @pytest.fixture
 def pair():
     """Starts the program, gives it entries, and returns it with the node that stays."""
-    site, views, started = gossip.blocking.App("site"), {}, []
+    site, started = gossip.blocking.App("site"), []
+    views = gossip.Entries[str, int]()
 
-    @site.function(handover=views, handover_type=dict[str, int], serial=False)
+    @site.function(handover=views, serial=False)
     def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]

@@ -22,9 +22,9 @@ async def test_the_entry_of_a_stuck_task_is_copied_unless_a_thread_uses_it(has_t
     may_end, started = threading.Event(), set()
 
     def declare(is_stuck):
-        app, rooms = gossip.App("test"), {}
+        app, rooms = gossip.App("test"), gossip.Entries[int, int]()
 
-        @app.function(handover=rooms, handover_type=dict[int, int])
+        @app.function(handover=rooms)
         async def open_room(room: int) -> None:
             rooms[room] = 0
 

@@ -7,6 +7,7 @@ import random
 import time
 from contextlib import contextmanager, suppress
 from functools import partial
+from typing import Any
 
 import pytest
 
@@ -44,7 +45,7 @@ class Site(Pool):
         return any(take.saw[: len(numbers)] == numbers for take in takes)
 
     def _declare(self, app, worker):
-        lists = {}
+        lists = gossip.Entries[Any, Any]()
         worker.settings = {"store": URL if self.has_store else ""}
 
         @app.function(handover=lists, timeout=3, serial=False)
@@ -131,7 +132,8 @@ class SerialSite(Site):
         self.turns = turn_checks.TurnChecker()
 
     def _declare(self, app, worker):
-        worker.lists = lists = {}
+        lists = gossip.Entries[Any, Any]()
+        worker.lists = lists.local
         worker.settings = {"store": URL}
         serial = app.function(handover=lists, timeout=3, serial=True)
 

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import random
-from collections import Counter
 from functools import partial
 
 import pytest
@@ -424,11 +423,11 @@ async def test_a_worker_that_was_dropped_in_a_pause_forgets_what_the_others_have
     """Nobody names a deleted key, and the worker's view can stay the same."""
 
     def declare(app, worker):
-        counter(app, worker)
+        views = counter(app, worker)
 
-        @app.function(handover=worker.views, handover_type=Counter[str])
+        @app.function(handover=views)
         async def delete(page: str) -> None:
-            del worker.views[page]
+            del views[page]
 
         worker.delete = delete
 

@@ -66,12 +66,12 @@ async def cleans_up_slowly(views, page):
 
 
 def declare(app, worker, code):
-    counter(app, worker)
+    views = counter(app, worker)
     worker.settings["drain_timeout"] = 1
 
-    @app.function(handover=worker.views, timeout=100, serial=False)
+    @app.function(handover=views, timeout=100, serial=False)
     async def wait(page: str) -> None:
-        await code(worker.views, page)
+        await code(views, page)
 
     worker.wait = wait
 

@@ -432,13 +432,14 @@ async def test_a_stop_hands_over_entries_although_all_tasks_swallow(world, caplo
     cancelled_at = []
 
     def declare(app, worker):
-        worker.rooms = {}
+        rooms = gossip.Entries[str, int]()
+        worker.rooms = rooms.local
 
-        @app.function(handover=worker.rooms, handover_type=dict[str, int])
+        @app.function(handover=rooms)
         async def open_room(room: str) -> None:
-            worker.rooms[room] = 1
+            rooms[room] = 1
 
-        @app.task(keys=worker.rooms)
+        @app.task(keys=rooms)
         async def run_room(room):
             for _ in range(2):
                 await swallow_one()

@@ -150,8 +150,7 @@ class UntidyFleet(Fleet):
         self._numbers = itertools.count()
 
     def declare(self, app, worker):
-        super().declare(app, worker, has_task=False)
-        entries = worker.entries
+        entries = super().declare(app, worker, has_task=False)
 
         @app.function(handover=entries, timeout=90, serial=False)
         async def remove(key: str) -> None:

@@ -103,9 +103,9 @@ async def test_only_an_unexpected_return_is_logged(world, caplog, restart, warni
 @story
 async def test_the_task_of_an_entry_returns_without_a_warning(world, caplog):
     def declare(app, worker):
-        rooms = {}
+        rooms = gossip.Entries[str, int]()
 
-        @app.function(handover=rooms, handover_type=dict[str, int])
+        @app.function(handover=rooms)
         async def replace(room: str) -> None:
             rooms[room] = rooms.get(room, 0) + 1
 

@@ -13,9 +13,9 @@ from tests.app.pool import Pool, on
 
 def rooms(app, worker):
     worker.settings = {"store": URL, "topics": True, "drain_timeout": 2}
-    history: dict[str, int] = {}
+    history = gossip.Entries[str, int]()
 
-    @app.function(handover=history, handover_type=dict[str, int], serial=False)
+    @app.function(handover=history, serial=False)
     async def say(room: str, seconds: float = 0) -> None:
         history[room] = history.get(room, 0) + 1
         worker.node.topic(room).publish(b"line")

@@ -64,16 +64,16 @@ async def test_arguments_results_and_entries_arrive_unchanged(world):
     shapes = [Shapes(f"{world.seed}/{number}").any() for number in range(30)]
 
     def declare(app, worker):
-        worker.functions, worker.dicts = [], [{} for _ in shapes]
+        dicts = [gossip.Entries[int, annotation]() for annotation, _ in shapes]
+        worker.functions, worker.dicts = [], [each.local for each in dicts]
         for number, (annotation, _) in enumerate(shapes):
 
             async def keep(key: int, value: annotation, *, number: int) -> annotation:
-                worker.dicts[number][key] = value
+                dicts[number][key] = value
                 return value
 
             keep.__name__ = f"keep{number}"
-            entries = {"handover": worker.dicts[number], "handover_type": dict[int, annotation]}
-            worker.functions.append(app.function(**entries)(keep))
+            worker.functions.append(app.function(handover=dicts[number])(keep))
 
     pool = Pool(world, declare)
     a, b = await pool.add(2)

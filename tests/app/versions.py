@@ -27,8 +27,8 @@ app = gossip.App("shop")
 {types}
 class Cart(BaseModel):
     {fields}
-carts: dict[{key}, {entry}] = {{}}
-wishes: dict[int, Cart] = {{}}
+carts = gossip.Entries[{key}, {entry}]()
+wishes = gossip.Entries[int, Cart]()
 {above}
 @app.function(handover={writes})
 async def {add}(user: {key}, {parameters}) -> None:

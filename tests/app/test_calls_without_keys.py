@@ -223,6 +223,17 @@ async def test_a_write_after_a_move_fails_the_call_and_replaces_no_entry(world, 
 
 
 @once
+async def test_at_all_fails_if_its_entries_have_gone_and_come_back(world):
+    pool, old = await filled(world, 1, store="")
+    call = on(old, old.total.at_all(before=2, after=4))
+    await asyncio.sleep(0.1)
+    [new] = await pool.add()
+    await asyncio.sleep(2.5)
+    await pool.stop(new)
+    assert errors_in(await call)
+
+
+@once
 async def test_a_late_write_gives_way_to_the_entry_that_comes_back(world):
     def declare(app, worker):
         chat(app, worker, store="")
@@ -240,12 +251,13 @@ async def test_a_late_write_gives_way_to_the_entry_that_comes_back(world):
     pool = Pool(world, declare)
     [old] = await pool.add()
     await asyncio.gather(*(on(old, old.say.at_owner(key)) for key in KEYS))
-    call = on(old, old.reset.at_all())
+    call = on(old, old.reset.at(old.name))
     await asyncio.sleep(0.1)
     [new] = await pool.add()
     await asyncio.sleep(3.5)
     await pool.stop(new)
-    assert errors_in(await call)
+    with pytest.raises(gossip.RequestError, match="may lose its change"):
+        await call
     assert await sizes(old) == {1}
 
 

@@ -147,7 +147,7 @@ def test_the_refusal_finds_the_line_wherever_it_is(load, above, options, state, 
         {"handover": {}, "handover_type": dict[str, int]},
         {"handover": gossip.Entries()},
         {"handover": gossip.Entries[str, int](), "handover_type": dict[str, int]},
-        {"handover": gossip.Entries[str, "Missing"]()},  # noqa: F821
+        {"handover": gossip.Entries[str, "Missing"]()},
         {"handover": gossip.Entries[str, type(sys)]()},
     ],
 )
@@ -166,7 +166,8 @@ def test_a_function_of_another_module_needs_no_import_of_the_types(load):
     state = HEAD + "views = gossip.Entries[str, 'Room']()\nclass Room(NamedTuple): size: int"
     main = "from site_state import app, views" + COUNT.format("views").replace("count", "other")
     module = load(main, state + COUNT.format("views"))
-    assert module.other._spec.entry_codec.annotation == tuple[str, sys.modules["site_state"].Room]
+    room = sys.modules["site_state"].Room
+    assert module.other._spec.entry_codec.annotation == tuple[str, room]
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ refused before it begins, or fails after it has ended:
   way with that entry. A call by `at_all` waits for that, too.
 * A call may put back what it has removed, even if the key has moved since. It adds no other key,
   because only the owner may, and the function cannot know the owner.
-* Once entries have moved, a missing key may be one of those. The write is then admitted, and gives
-  way to the entry that has moved.
+* Once entries have moved, a missing key may be one of those. The write is then admitted, gives way
+  to the entry that has moved, and fails the call at its end.
 """
 
 from __future__ import annotations
@@ -46,6 +46,7 @@ class KeylessCall:
         self._own = own
         self._ownership = own.ownership
         self._view = view
+        self._active = own.ownership.view.active
         self._gaps: dict[Group, str] = {}  # why this member's part may be wrong
         self._moves_before: dict[Group, int] = {}
         self._failure = ""
@@ -62,6 +63,7 @@ class KeylessCall:
 
         if not is_ready():
             await self._own.app.until(is_ready, seconds)
+        self._active = self._ownership.view.active
         self._gaps = dict.fromkeys(filter(self._is_moving, self.groups), _MOVING)
 
     def _is_moving(self, group: Group) -> bool:
@@ -98,6 +100,7 @@ class KeylessCall:
             self._removed.difference_update(aliases)
         elif entries.moves != self._moves_before[self._own]:
             self._own.give_way(key)
+            self._failure = self._lost_change(key)
         else:
             return False
         self._added[data] = key
@@ -115,13 +118,17 @@ class KeylessCall:
         if self._failure:
             raise RequestError(self._failure)
         if strays:
-            entry = f"the entry {reprlib.repr(strays[0])} of {self._own.name}"
-            raise RequestError(f"may lose its change of {entry}, which has moved meanwhile")
+            raise RequestError(self._lost_change(strays[0]))
+
+    def _lost_change(self, key: object) -> str:
+        entry = f"the entry {reprlib.repr(key)} of {self._own.name}"
+        return f"may lose its change of {entry}, which has moved meanwhile"
 
     def _gap_since(self, group: Group) -> str:
-        """A store also reloads entries, which is no move."""
-        has_new_view = self._view not in (None, self._ownership.view.active_id)
-        return _MOVING if has_new_view and group.entries.moves != self._moves_before[group] else ""
+        """A store also reloads entries, which is no move. An equal view may follow another."""
+        has_new_owners = self._view is not None and self._ownership.view.active is not self._active
+        has_moved = group.entries.moves != self._moves_before[group]
+        return _MOVING if has_new_owners and has_moved else ""
 
 
 _MOVING = "they are moving. Call it again"

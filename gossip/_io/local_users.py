@@ -20,6 +20,11 @@ EVERYBODY: Final = "*"
 UNKNOWN: Final = "(unknown)"
 """The user of a socket that is closed or on another machine, or whose lookup has failed."""
 
+WHY_UNKNOWN: Final = (
+    "a client's user is unknown, as when it has closed its socket, is in a container with its own "
+    "network, or a NAT rule with MASQUERADE lacks `! -o lo`"
+)
+
 
 class LocalUsers:
     """Root, this process's user, and those in `names`: users, uids, `@group`s, or `*`.

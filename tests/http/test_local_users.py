@@ -59,6 +59,27 @@ async def test_the_response_the_log_and_the_doctor_name_the_user_and_the_setting
         assert (await writes(a, NOBODY), await findings(a)) == (True, [])
 
 
+async def test_where_netlink_is_forbidden_a_server_without_a_token_does_not_start():
+    with (
+        lookups_failing(errno.EAFNOSUPPORT),
+        pytest.raises(gossip.ConfigError, match=r"AF_NETLINK.*http_token_file"),
+    ):
+        async with agent("a"):
+            pass
+
+
+@pytest.mark.parametrize("access", ["token", "everybody"])
+async def test_where_netlink_is_forbidden_a_reload_to_local_users_fails_closed(access, tmp_path):
+    token = {"http_token_file": secret(tmp_path, "token", "full")}
+    with lookups_failing(errno.EAFNOSUPPORT):
+        async with agent("a", **(token if access == "token" else {"http_users": ["*"]})) as a:
+            assert (await a.ask("kv/color?token=full", b"red", user=NOBODY)).status == 200
+            with pytest.raises(gossip.ConfigError, match="AF_NETLINK"):
+                a.context.servers["http"].take("", "")
+            refused = await a.ask("kv/color?token=full", b"red", user=NOBODY)
+            assert (refused.status, "MASQUERADE" in refused.text) == (403, True)
+
+
 async def test_a_flood_from_many_users_is_logged_within_a_bound(caplog):
     async with agent("a") as a:
         for user in range(NAMELESS, NAMELESS + 4 * limits.LOG_BURST):

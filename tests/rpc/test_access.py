@@ -1,6 +1,7 @@
 """Who may send commands: without a key, root and the server's user."""
 
 import asyncio
+import errno
 import pwd
 import socket
 from functools import partial
@@ -10,7 +11,7 @@ import pytest
 import gossip
 from gossip.rpc import Client, Server
 from tests.support.nodes import serf_node
-from tests.support.users import NOBODY, connection_of, needs_root
+from tests.support.users import NOBODY, connection_of, lookups_failing, needs_root
 
 pytestmark = pytest.mark.sockets(runs=1)
 
@@ -45,6 +46,23 @@ async def test_a_probe_of_the_port_is_no_problem(caplog):
         with connection_of(NOBODY, server.address):
             assert await members(server) == 1
         assert (a.problems(), "may not send" in caplog.text) == ((), False)
+
+
+async def test_where_netlink_is_forbidden_only_a_server_with_a_key_starts():
+    async with serf_node("a") as a:
+        with lookups_failing(errno.EAFNOSUPPORT):
+            with pytest.raises(gossip.ConfigError, match=r"AF_NETLINK.*rpc_auth_file"):
+                await Server(a, "127.0.0.1:0").start()
+            async with Server(a, "127.0.0.1:0", auth_key="key") as server:
+                assert await members(server, "key") == 1
+
+
+async def test_a_client_without_a_known_user_is_told_the_causes_and_not_to_use_sudo(monkeypatch):
+    monkeypatch.setattr("gossip._io.local_users.find_socket_owner", lambda _: None)
+    async with serf_node("a") as a, Server(a, "127.0.0.1:0") as server:
+        with pytest.raises(gossip.RequestError, match=r"MASQUERADE.*--rpc-auth-file") as refusal:
+            await members(server)
+    assert "sudo" not in str(refusal.value)
 
 
 async def test_a_removed_key_stops_commands_until_there_is_one_again():

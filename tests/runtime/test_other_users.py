@@ -78,6 +78,21 @@ async def test_a_system_without_the_lookup_still_forms_a_pool():
             assert len(b.alive()) == 2
 
 
+async def test_a_node_without_a_key_does_not_start_where_netlink_is_forbidden():
+    with (
+        lookups_failing(errno.EAFNOSUPPORT),
+        pytest.raises(gossip.ConfigError, match=r"AF_NETLINK.*GOSSIP_KEY_FILE"),
+    ):
+        await node("a").start()
+
+
+@pytest.mark.parametrize("settings", [{"plaintext": True}, {"key": bytes(32)}])
+async def test_a_key_or_plaintext_needs_no_netlink(settings):
+    with lookups_failing(errno.EAFNOSUPPORT):
+        async with node("a", **settings) as a, node("b", a, **settings) as b:
+            assert len(b.alive()) == 2
+
+
 async def test_a_join_sends_nothing_to_another_users_port():
     with listener_of(NOBODY) as listener:
         async with node("a") as a:

@@ -11,6 +11,7 @@ from gossip._io.socket_owner import (
     can_find_owners,
     find_listening_user,
     find_socket_owner,
+    is_source_rewritten,
     is_this_process,
 )
 from tests.support.users import NOBODY, listener_of, lookups_failing, needs_root
@@ -45,11 +46,30 @@ def test_a_listener_at_all_addresses_is_not_taken_for_that_of_another_machine():
 
 @pytest.mark.parametrize(
     ("error", "has_lookup"),
-    [(errno.EPROTONOSUPPORT, False), (errno.ENOENT, False), (errno.EMFILE, True), (0, True)],
+    [
+        (errno.EPROTONOSUPPORT, False),
+        (errno.ENOENT, False),
+        (errno.EAFNOSUPPORT, True),
+        (errno.EMFILE, True),
+        (0, True),
+    ],
 )
 def test_only_a_lasting_error_means_that_the_system_has_no_lookup(error, has_lookup):
     with lookups_failing(error):
         assert can_find_owners() is has_lookup
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "127.0.0.2", "::1"])
+def test_without_nat_no_source_counts_as_rewritten(host):
+    assert not is_source_rewritten(host)
+
+
+def test_a_failed_test_connection_is_no_evidence_of_nat(monkeypatch):
+    def drop(*_):
+        raise TimeoutError
+
+    monkeypatch.setattr(socket, "create_connection", drop)
+    assert not is_source_rewritten("127.0.0.1")
 
 
 def test_a_passing_error_is_not_remembered(monkeypatch):

@@ -78,6 +78,23 @@ async def test_any_other_long_read_does_not_outlast_its_client(monkeypatch) -> N
         )
 
 
+async def test_a_write_to_a_hung_disk_is_held_only_while_its_client_waits(monkeypatch) -> None:
+    monkeypatch.setattr(connections, "HALF_CLOSED_SECONDS", 0)
+    disk_works, saving = asyncio.Event(), []
+
+    async def save(node):
+        saving.append(node)
+        await disk_works.wait()
+
+    monkeypatch.setattr("gossip._internal.save_shared_records", save)
+    async with server("a") as a:
+        patient = asyncio.create_task(ask(a.address, "kv/b", b"1"))
+        await until(lambda: saving)
+        assert await half_closed(a.address, put(a.address, b"1"), lambda: len(saving) == 2) == b""
+        disk_works.set()
+        assert (await patient).status == 200
+
+
 async def test_the_index_of_a_key_fits_31_bits_and_blocks_as_the_header_does() -> None:
     async with server("a") as a:
         await ask(a.address, "kv/a", b"1")

@@ -195,6 +195,20 @@ async def test_a_restore_holds_few_values_in_memory_at_a_time():
             tracemalloc.stop()
 
 
+@pytest.mark.parametrize("error", [gossip.TimeoutExpired, gossip.RequestError])
+async def test_a_restore_goes_on_if_a_part_reaches_no_member_yet(monkeypatch, error):
+    async def spread(self, *, timeout=None):
+        if timeout == restore.SPREAD_SECONDS:
+            failures.append(timeout)
+            raise error("no member has confirmed it")
+
+    failures = []
+    async with server("a") as a:
+        monkeypatch.setattr(type(a.services.node.state.shared), "spread", spread)
+        assert (await ask(a.address, "snapshot", snapshot(*OLD))).status == 200
+    assert failures
+
+
 async def test_an_interrupted_restore_says_so_and_can_be_repeated(monkeypatch, caplog):
     new, write = snapshot(key("one"), key("two"), rule("web", "db", "deny")), Writable._write
 
@@ -211,7 +225,7 @@ async def test_an_interrupted_restore_says_so_and_can_be_repeated(monkeypatch, c
         assert (broken.status, "interrupted" in broken.text) == (500, True)
         assert "interrupted" in caplog.text
         assert (await ask(a.address, "kv/?keys")).json == ["mine", "one"]  # deletions come last
-        [warning] = verify((await ask(a.address, "snapshot")).body).warnings
+        [warning] = verify((await ask(a.address, "snapshot?stale")).body).warnings
         assert warning == "a restore at a has not finished"
         assert (await ask(a.address, "snapshot", new)).json == {"Keys": 2}
         assert (await ask(a.address, "kv/?keys")).json == ["one", "two"]
@@ -294,7 +308,7 @@ async def test_a_restore_is_marked_as_unfinished_before_it_deletes_keys_to_make_
         new = snapshot(key("new", bytes(60_000)), key("old-1", b""))
         assert "interrupted" in (await ask(a.address, "snapshot", new)).text
         assert "kv/old-0" not in records(a)
-        assert verify((await ask(a.address, "snapshot")).body).warnings
+        assert verify((await ask(a.address, "snapshot?stale")).body).warnings
 
 
 @pytest.mark.slow

@@ -71,6 +71,8 @@ async def test_an_agent_that_has_given_up_on_its_seeds_saves_no_empty_snapshot(
         assert (refused.exit_code, "no contact" in refused.stderr) == (1, True)
         assert file.read_bytes() == good
         await ask(a.address, "kv/some", b"1")
+        by_http = await ask(a.address, "snapshot")
+        assert (by_http.status, "may be incomplete" in by_http.text) == (500, True)
         refused = await run(a, "save", file)
         assert (refused.exit_code, "--stale" in refused.stderr) == (1, True)
         assert file.read_bytes() == good

@@ -239,7 +239,7 @@ class Restore:
 
     async def _spread(self) -> None:
         await asyncio.sleep(0)
-        with suppress(gossip.TimeoutExpired):  # slow members fetch the records later
+        with suppress(gossip.TimeoutExpired, gossip.RequestError):  # members fetch them later
             await self._context.shared.spread(timeout=SPREAD_SECONDS)
 
 

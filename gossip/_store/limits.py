@@ -42,7 +42,7 @@ standby."""
 
 BACKUP_CHECK_SECONDS: Final = 10
 """How long a starting worker may read a backup that is its store, to compare the checksum. Beyond
-it: the worker logs a warning, and starts without that check."""
+it: the worker refuses to start, and names `gossip store copy`."""
 
 STORE_RECONNECT_SECONDS: Final = 0.2
 """The pause after a failed attempt to connect."""

@@ -227,10 +227,14 @@ def test_workers_use_a_whole_backup_as_their_store(folder, tmp_path):
     assert rows(saved) == rows(folder)
 
 
-def test_a_worker_opens_a_backup_that_it_has_no_time_to_check(damaged, monkeypatch, caplog):
+def test_a_backup_that_a_worker_has_no_time_to_check_must_be_copied(folder, tmp_path, monkeypatch):
+    run("backup", saved := tmp_path / "saved")
     monkeypatch.setattr(limits, "BACKUP_CHECK_SECONDS", -1)
-    assert [*map(len, rows(damaged))] == [3, 3]
-    assert "unchecked" in caplog.text
+    for _ in range(2):
+        with pytest.raises(gossip.ConfigError, match=r"cannot be checked.*gossip store copy"):
+            rows(saved)
+    run("copy", saved, restored := tmp_path / "restored")
+    assert rows(restored) == rows(folder)
 
 
 def test_a_write_of_another_worker_during_the_check_is_no_damage(folder, tmp_path, monkeypatch):

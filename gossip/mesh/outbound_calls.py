@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from gossip._io import tcp_state
 from gossip._tls.transport import TLSTransport
+from gossip.errors import TimeoutExpired
 from gossip.mesh.log_once import log
 
 DELIVERY_SECONDS = 120.0
@@ -51,25 +52,32 @@ class OutboundCalls(set[OutboundCall]):
     """The calls that a proxy or a `Mesh` has made, until their connections have ended."""
 
     async def deliver(self, owner: str, may_wait: Callable[[], bool]) -> None:
-        """Waits until the peers have the data of all closed calls. Warns of the data that remains.
+        """Waits until the peers have the data of all closed calls, or raises TimeoutExpired. Only
+        warns of the data that it may not wait for.
 
-        owner: the name for the warning. may_wait: is asked again and again, because a signal may
+        owner: the name for these texts. may_wait: is asked again and again, because a signal may
         arrive during the wait.
         """
         clock = asyncio.get_running_loop().time
         began = moved_at = clock()
         undelivered = self._undelivered_bytes()
+        has_timed_out = False
         try:
             while undelivered and may_wait():
                 if clock() >= min(began + DELIVERY_SECONDS, moved_at + STALL_SECONDS):
-                    break
+                    has_timed_out = True
+                    raise TimeoutExpired(
+                        f"{owner} resets calls whose data has not all arrived after "
+                        f"{clock() - began:.0f} s: their service reads too slowly, or not at all"
+                    )
                 await asyncio.sleep(POLL_SECONDS)
                 before, undelivered = undelivered, self._undelivered_bytes()
                 if undelivered != before:  # it also grows, when a relay refills the buffers
                     moved_at = clock()
         finally:
             # An open socket is not awaited, but its `sendall` may have returned, too.
-            if undelivered or any(each.undelivered_bytes() for each in self if each.source):
+            is_lost = undelivered or any(each.undelivered_bytes() for each in self if each.source)
+            if is_lost and not has_timed_out:
                 log.warning(
                     "%s resets calls whose data has not all arrived. To be sure that a service has "
                     "your data, wait for its answer",

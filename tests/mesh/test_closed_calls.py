@@ -8,11 +8,12 @@ import queue
 import socket
 import sys
 import threading
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from types import SimpleNamespace
 
 import pytest
 
+import gossip
 from gossip.catalog.blocking import Services
 from gossip.cli import connect
 from gossip.mesh import Mesh, blocking, native, outbound_calls, relay
@@ -136,6 +137,18 @@ def test_a_blocking_mesh_that_must_hurry_warns_instead(archive, waits, reason, m
     assert logged(caplog, WARNING) == 1
 
 
+def test_a_blocking_mesh_closes_and_raises_if_an_upload_stalls(archive, monkeypatch):
+    monkeypatch.setattr(outbound_calls, "STALL_SECONDS", 0)
+    with (
+        pytest.raises(gossip.TimeoutExpired, match=f"job {WARNING}"),
+        blocking.Mesh(archive.services, "job") as mesh,
+        mesh.connect("archive") as sock,
+    ):
+        fill(sock)
+    assert not mesh._async._connections
+    assert mesh._async._endpoint.authorizer.rules.intentions is None
+
+
 @pytest.mark.parametrize("has_data", [False, True])
 def test_an_open_socket_delays_no_end_but_its_lost_data_is_logged(archive, waits, has_data, caplog):
     with blocking.Mesh(archive.services, "job") as mesh:
@@ -162,11 +175,11 @@ async def test_an_asyncio_mesh_warns_of_a_writer_that_it_could_not_flush(caplog)
 
 
 @pytest.mark.parametrize(
-    ("moves_until", "may_wait_until", "seconds", "warnings"),
-    [(50, 999, 50, 0), (20, 999, 30, 1), (999, 999, 120, 1), (999, 5, 5, 1)],
+    ("moves_until", "may_wait_until", "seconds", "end"),
+    [(50, 999, 50, ""), (20, 999, 30, "error"), (999, 999, 120, "error"), (999, 5, 5, "warning")],
     ids=["delivered", "stalled", "too slow", "signal"],
 )
-def test_the_wait_lasts_while_data_moves(moves_until, may_wait_until, seconds, warnings, caplog):
+def test_the_wait_lasts_while_data_moves(moves_until, may_wait_until, seconds, end, caplog):
     async def story(world):
         began, size = world.now, 50 if moves_until == 50 else 999
 
@@ -174,7 +187,8 @@ def test_the_wait_lasts_while_data_moves(moves_until, may_wait_until, seconds, w
             return size - min(int(world.now - began), moves_until)
 
         calls = OutboundCalls([Call(undelivered_bytes)])
-        await calls.deliver("job", lambda: world.now - began < may_wait_until)
+        with pytest.raises(gossip.TimeoutExpired) if end == "error" else nullcontext():
+            await calls.deliver("job", lambda: world.now - began < may_wait_until)
         return world.now - began
 
     class Call:
@@ -187,7 +201,7 @@ def test_the_wait_lasts_while_data_moves(moves_until, may_wait_until, seconds, w
             return True
 
     assert World().play(story) == pytest.approx(seconds, abs=0.5)
-    assert logged(caplog, WARNING) == warnings
+    assert logged(caplog, WARNING) == (end == "warning")
 
 
 UPLOAD = """
@@ -231,6 +245,27 @@ async def test_a_proxy_delivers_the_data_of_a_program_that_has_succeeded(
     assert logged(caplog, WARNING) == (end == "signal")
 
 
+@pytest.mark.slow
+async def test_a_proxy_fails_if_the_upload_of_its_program_stalls(tmp_path, monkeypatch):
+    monkeypatch.setattr(outbound_calls, "STALL_SECONDS", 0)
+    has_failed = asyncio.Event()
+
+    async def stop_reading(reader, writer):
+        if await reader.read(1):
+            writer.write(b"!")
+            await has_failed.wait()
+
+    async with agent() as a, program(stop_reading) as local, proxy(a, "db", local=local):
+        upstream = Upstream("db", local._replace(host=own_loopback(), port=5432))
+        server = Proxy(AgentClient(url_of(a)), ProxyConfig("job", [upstream]))
+        argv = sys.executable, "-c", UPLOAD, own_loopback(), str(tmp_path / "size"), "success"
+        try:
+            with pytest.raises(gossip.TimeoutExpired, match=WARNING):
+                await connect._run(server, argv, SECONDS_MAX)
+        finally:
+            has_failed.set()
+
+
 # A running caller.
 
 
@@ -256,7 +291,7 @@ def test_a_closed_call_to_a_hung_service_frees_its_descriptors(archive):
 @pytest.mark.parametrize("form", ["half-closed", "undelivered"])
 def test_a_call_stays_while_it_awaits_an_answer_or_has_data(archive, form, monkeypatch):
     if form == "undelivered":
-        monkeypatch.setattr(outbound_calls, "STALL_SECONDS", 0)
+        monkeypatch.setattr(blocking, "has_had_signal", lambda: True)  # so the end does not wait
         monkeypatch.setattr(relay.tcp_state, "unacknowledged_bytes", lambda _: 1)
     with blocking.Mesh(archive.services, "job") as mesh, mesh.connect("archive") as sock:
         [call] = mesh._async._outbound

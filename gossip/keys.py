@@ -121,7 +121,7 @@ def _entries_in_json(text: str) -> Iterator[tuple[str, str]]:
     while at < len(text):
         try:
             value, at = decoder.raw_decode(text, at)
-        except ValueError as error:
+        except (ValueError, RecursionError) as error:
             raise KeyringError(f"the keyring file is not JSON: {error}") from None
         if isinstance(value, dict):
             value = [each for name, each in value.items() if _NAME_OF_KEY.search(name)]
@@ -130,7 +130,8 @@ def _entries_in_json(text: str) -> Iterator[tuple[str, str]]:
                 'the keyring file must be a JSON array of base64 strings, or {"key": "..."}'
             )
         yield from ((f"key {number}: ", each) for number, each in enumerate(value, 1))
-        at += len(text[at:]) - len(text[at:].lstrip())
+        while text[at : at + 1].isspace():
+            at += 1
 
 
 def given_keys(given: Keys) -> tuple[bytes, ...]:

@@ -199,6 +199,17 @@ async def test_files_that_cannot_be_written_or_have_another_key_are_named(
     )
 
 
+async def test_a_key_file_that_has_become_huge_is_reported(tmp_path) -> None:
+    (file := tmp_path / "key").write_text(gossip.encode_key(gossip.generate_key()))
+    async with (
+        agents.agent(auth_key="k", key_file=file) as server,
+        Client(str(server.address), auth_key="k") as client,
+    ):
+        file.write_text("x" * (1 << 20))
+        [finding] = diagnose(await client.examine())
+    assert (finding.code, "far too large" in finding.text) == ("key-file", True)
+
+
 def test_a_machine_that_is_cut_off_is_not_called_late() -> None:
     dead = replace(FINE, udp=False, back=False, tcp=False, called="")
     assert codes_of(examined(dead, health=8)) == ["no-path"]

@@ -168,6 +168,9 @@ async def test_our_clients_send_the_first_token_of_a_pair(tmp_path):
         pair.write_text(text, "utf-16")
         with pytest.raises(gossip.StateError, match="pair is not UTF-8; save the file as UTF-8"):
             await asyncio.to_thread(store._write_via_agent, *record)
+        pair.write_text("x" * (2 << 20))
+        with pytest.raises(gossip.StateError, match="far too large"):
+            await asyncio.to_thread(store._write_via_agent, *record)
         with pytest.raises(AgentError, match="not known"):
             await AgentClient(address, secret(tmp_path, "pair", NEXT, SERVICE)).request(
                 "agent/self"

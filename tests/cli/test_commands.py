@@ -153,6 +153,9 @@ def test_files_that_hold_no_key_are_named(pool: Pool, tmp_path) -> None:
     assert (
         refused.stderr == f"Error: --rpc-auth-file: {path} is not UTF-8; save the file as UTF-8\n"
     )
+    path.write_bytes(b"x" * (2 << 20))
+    refused = pool.run("keys", "install", str(path))
+    assert refused.stderr == f"Error: {path}: it is far too large for a key or token\n"
 
 
 def test_what_the_agent_says_of_itself(pool: Pool) -> None:

@@ -1,5 +1,7 @@
 """Files are UTF-8, with or without a byte-order mark. Any other is refused by its name."""
 
+import os
+
 import pytest
 from click.testing import CliRunner
 
@@ -51,6 +53,15 @@ def test_utf_16_is_refused_with_the_name_of_the_file_and_the_remedy(tmp_path, na
     # Without a byte-order mark it decodes, and the parser of settings or keys refuses it.
     if encoding == "utf-16" or name.endswith((".token", ".key")):
         assert ADVICE in str(raised.value)
+
+
+@pytest.mark.parametrize("name", [name for name in FILES if not name.startswith("a.")])
+def test_a_huge_file_of_a_secret_is_refused_without_reading_it_whole(tmp_path, name):
+    text, load, _ = FILES[name]
+    (file := tmp_path / name).write_text(text + "x" * (2 << 20))
+    os.truncate(file, 1 << 40)  # sparse
+    with pytest.raises(gossip.ConfigError, match=f"{name}(: it is far too large| must hold one)"):
+        load(file)
 
 
 def test_a_scenario_in_utf_16_is_named(tmp_path):

@@ -180,3 +180,18 @@ async def test_requests_do_not_repeat_an_attempt_that_has_failed(agent):
         with mock.patch.object(a.context.calls.store, "bootstrap") as attempt:
             assert a.context.ready()
         attempt.assert_not_called()
+
+
+async def test_without_a_service_key_a_denial_is_enforced_and_stored_when_writes_work_again():
+    undone = Intention("job", "db", False)
+    async with signing_agents.agent("a") as a:
+        calls = a.context.calls
+        calls.bootstrap = [ALLOW_ALL, undone]
+        calls.require_bootstrap(every_rule=True)
+        calls.intentions.remove("job", "db")
+        with mock.patch.object(calls.store, "bootstrap", side_effect=gossip.NoRoomError("full")):
+            calls.bootstrap = [DENIAL, undone]
+            with pytest.raises(gossip.StateError, match=r"web to db cannot be stored: full$"):
+                calls.require_bootstrap(every_rule=False)
+            assert (await authorized(a, "web"), await authorized(a, "job")) == (False, True)
+        await until(lambda: calls.intentions.get("web", "db") == DENIAL)

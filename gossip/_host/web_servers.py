@@ -27,6 +27,7 @@ _WATCHERS: dict[str, Callable[[Any, Serve], None]] = {
     "werkzeug.serving": development_servers.watch_werkzeug,
 }
 _TEST_CLIENTS = ("starlette.testclient", "werkzeug.test")
+_WORKERS = ("gunicorn.workers.base", "uvicorn.config")
 
 _log = logging.getLogger("gossip")
 _watched: set[str] = set()
@@ -66,6 +67,11 @@ async def attach_in_lifespan(service: Service) -> bool:
 
 def is_test_client() -> bool:
     return not _callers().keys().isdisjoint(_TEST_CLIENTS)
+
+
+def is_in_worker() -> bool:
+    """Whether a server's worker runs the caller. Unlike the hooks, this covers its imports."""
+    return not _callers().keys().isdisjoint(_WORKERS)
 
 
 def _callers() -> dict[str, FrameType]:

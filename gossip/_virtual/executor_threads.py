@@ -13,9 +13,9 @@ import ctypes
 import threading
 from _thread import LockType, allocate_lock
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, Future, ProcessPoolExecutor, ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -38,6 +38,17 @@ class Local(threading.local):
 LOCAL = Local()
 
 
+@contextmanager
+def without_patches() -> Iterator[None]:
+    """Gives this thread the real standard library."""
+    loop = LOCAL.loop
+    LOCAL.loop = None
+    try:
+        yield
+    finally:
+        LOCAL.loop = loop
+
+
 class Aborted(BaseException):
     """Unwinds code that still runs or waits when its world ends."""
 
@@ -55,11 +66,8 @@ class Thread:
         self.real = threading.Thread(
             target=self._run, args=(main,), name=f"executor of {process.host.name}", daemon=True
         )
-        loop, LOCAL.loop = LOCAL.loop, None  # Turn the patches off: `start` waits on a real event.
-        try:
+        with without_patches():  # `start` waits on a real event
             _start(self.real)
-        finally:
-            LOCAL.loop = loop
 
     def _run(self, main: Callable[[], None]) -> None:
         _acquire(self._resumed)

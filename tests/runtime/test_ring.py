@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import threading
 from typing import Any
 
@@ -52,6 +53,26 @@ async def test_changes_end_with_the_node() -> None:
     assert [change async for change in changes if change.joined] == []
     with pytest.raises(gossip.ClosedError, match="node a is closed"):
         ring.owner("x")
+
+
+async def test_changes_go_on_after_a_timeout() -> None:
+    async with node("a") as a:
+        changes = gossip.Ring(a).changes()
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(anext(changes), 0.01)
+        async with node("b", a):
+            assert [one.name for one in (await anext(changes)).joined] == ["b"]
+
+
+def test_a_second_loop_over_blocking_changes_goes_on() -> None:
+    with blocking_node("a") as a:
+        ring = gossip.Ring(a)
+        changes, patient = ring.changes(timeout=0.01), ring.changes(timeout=20)
+        assert [*changes] == []
+        with blocking_node("b", a):
+            next(patient)
+            assert [one.name for change in changes for one in change.joined] == ["b"]
+    assert [*changes] == []
 
 
 async def test_a_member_that_was_restarted_is_told_also_when_both_events_waited() -> None:

@@ -1,6 +1,7 @@
 """What a program finds in a world: clocks, chance, its own end, and no way out."""
 
 import asyncio
+import ctypes.util
 import os
 import random
 import secrets
@@ -10,6 +11,7 @@ import sys
 import threading
 import time
 import uuid
+from ctypes.util import find_library
 
 import pytest
 
@@ -102,6 +104,17 @@ async def test_the_real_machine_is_refused_with_a_sentence(world):
         ]:
             with pytest.raises(gossip.StateError, match=f"{words} cannot be used in virtual time"):
                 call()
+
+
+@pytest.mark.parametrize("imported", [False, True], ids=["in its module", "imported by name"])
+def test_a_library_is_found_although_that_takes_a_process(imported):
+    async def story(world):
+        found = (find_library if imported else ctypes.util.find_library)("c")
+        with pytest.raises(gossip.StateError, match="another process"):
+            subprocess.run(["true"], check=False)
+        return found
+
+    assert World().play(story) == find_library("c")
 
 
 def test_afterwards_the_machine_is_real_again():

@@ -283,27 +283,54 @@ async def test_an_on_gap_that_causes_a_gap_does_not_hold_the_loop(world, monkeyp
 
 
 @gossip.sim.test
-async def test_on_gap_is_called_again_after_what_it_awaited_was_cancelled(world, monkeypatch):
+async def test_on_gap_is_called_again_after_what_it_awaited_was_cancelled(
+    world, monkeypatch, caplog
+):
     monkeypatch.setattr(limits, "READER_BYTES", 0)
     loads = []
 
     def reload():
-        loads.append(asyncio.create_task(asyncio.sleep(60)))
+        loads.append(asyncio.get_running_loop().create_future())
         return loads[-1]
 
     async with gossip.Node("a", topics=True) as node, node.topic("news", on_gap=reload) as news:
         news.publish(b"old")
-        for count in (1, 2):
-            news.publish(b"new")
-            await asyncio.sleep(1)
-            assert len(loads) == count
-            loads[-1].cancel()
+        news.publish(b"new")
+        await world.until(lambda: loads, within=1)
+        loads[0].cancel()
+        await world.until(lambda: len(loads) == 2, within=2)
+        loads[1].set_result(None)
+        await asyncio.sleep(60)
+    assert len(loads) == 2
+    assert "CancelledError" in caplog.text
 
 
-@pytest.mark.parametrize("pause", [1, 20], ids=["gap during the call", "gap after the call"])
+@gossip.sim.test(seeds=1)
+async def test_an_on_gap_that_outlives_its_block_does_not_disturb_the_next_one(world, monkeypatch):
+    monkeypatch.setattr(limits, "READER_BYTES", 0)
+    calls = []
+
+    async def reload():
+        calls.append(world.now)
+        try:
+            await asyncio.sleep(60)
+        except asyncio.CancelledError:
+            await asyncio.sleep(2)
+
+    async with gossip.Node("a", topics=True) as node:
+        news = node.topic("news", on_gap=reload)
+        for seconds in (1, 10):
+            async with news:
+                for _ in range(seconds):
+                    news.publish(b"old")
+                    news.publish(b"new")
+                    await asyncio.sleep(1)
+    assert len(calls) == 2
+
+
 @gossip.sim.test(seeds=1)
 async def test_on_gap_is_called_again_after_a_timeout_that_follows_a_failed_task_group(
-    world, monkeypatch, pause
+    world, monkeypatch
 ):
     monkeypatch.setattr(limits, "READER_BYTES", 0)
     calls = []
@@ -325,11 +352,8 @@ async def test_on_gap_is_called_again_after_a_timeout_that_follows_a_failed_task
     async with gossip.Node("a", topics=True) as node, node.topic("news", on_gap=reload) as news:
         news.publish(b"old")
         news.publish(b"new")
-        await asyncio.sleep(pause)
-        before = len(calls)  # from Python 3.13 on, the timeout is an error, and repeats the call
-        news.publish(b"newer")
-        await asyncio.sleep(20)
-        assert len(calls) == before + 1
+        await asyncio.sleep(60)
+        assert len(calls) == 2
 
 
 @gossip.sim.test(seeds=1)

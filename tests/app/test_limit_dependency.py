@@ -21,9 +21,8 @@ from tests.support.manual import block
 async def once_a_minute(*args, **options):
     """Yields a function that makes a request with some headers, and returns its status."""
     site = gossip.App("site")
-    api = FastAPI(
-        dependencies=[Depends(rate_limit(site.limit("calls", 1, per=60), *args, **options))]
-    )
+    limit = site.limit("calls", 1, per=60)
+    api = FastAPI(dependencies=[Depends(rate_limit(limit, *args, **options))])
 
     @api.get("/")
     async def index():
@@ -34,8 +33,48 @@ async def once_a_minute(*args, **options):
         client = httpx.AsyncClient(transport=transport, base_url="http://site")
         return (await client.get("/", headers=headers)).status_code
 
+    get.limit = limit
     async with gossip.Node("a") as node, site.run(node):
         yield get
+
+
+@pytest.mark.parametrize(
+    ("client", "cleared", "other", "prefix"),
+    [
+        ("192.0.2.1", "192.0.2.1", "192.0.2.2", None),
+        ("::ffff:192.0.2.1", "192.0.2.1", "::ffff:192.0.2.2", None),
+        ("2001:db8::1", "2001:db8::2", "2001:db8:0:1::1", None),
+        ("fd00::1", "fd00::1", "fd00::2", None),
+        ("2001:db8::1", "2001:db8:0:1::1", "2001:db8:1::1", 48),
+        ("2001:db8::1", "2001:db8::1", "2001:db8::2", 128),
+    ],
+)
+@gossip.sim.test(seeds=1)
+async def test_clear_of_an_address_resets_only_that_client(world, client, cleared, other, prefix):
+    async with once_a_minute(ipv6_prefix=prefix) as get:
+        assert [await get(each) for each in [client, other] * 2] == [200, 200, 429, 429]
+        assert await get.limit.take(cleared)  # that is another count
+        await get.limit.clear(cleared)
+        assert [await get(client), await get(other)] == [200, 429]
+        assert await get.limit.take(cleared)
+
+
+@pytest.mark.parametrize("prefix", [None, 64])
+@gossip.sim.test(seeds=1)
+async def test_a_command_without_the_views_clears_an_address(world, prefix):
+    async def command(name):
+        site = gossip.App("site")
+        limit = site.limit("calls", 1, per=60)
+        async with gossip.Node(name, seeds=["test"]) as node, site.run(node, serve=False):
+            await limit.clear("fd00::1")
+            done.set()
+
+    done = asyncio.Event()
+    async with once_a_minute(ipv6_prefix=prefix) as get:
+        assert [await get("fd00::1") for _ in range(2)] == [200, 429]
+        world.start(command, "cron")
+        await done.wait()
+        assert await get("fd00::1") == 200
 
 
 @gossip.sim.test(seeds=1)

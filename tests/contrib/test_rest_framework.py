@@ -42,6 +42,13 @@ class OneKey(Logins):
     def get_key(self, request, view):
         return 0
 
+class Wide(Logins):
+    ipv6_prefix = 48
+
+class OfInstance(Logins):
+    def __init__(self):
+        self.ipv6_prefix = 40
+
 class View(APIView):
     def get(self, request):
         return Response()
@@ -79,6 +86,13 @@ with gossip.blocking.Node() as node, site.run(node), Unanswered.other.run(node, 
     forwarded(7)
     with override_settings(REST_FRAMEWORK={"NUM_PROXIES": 1}):
         seen["proxy"] = six(forwarded)
+    seen["declared prefixes"] = sorted(Logins.limit.aio._ipv6_prefixes - {None})
+    for throttle in Logins, Wide, OfInstance:
+        before = six(lambda n: get(throttle, address="2001:db8:7::1"))[-1]
+        Logins.limit.clear("2001:db8:7::1")
+        seen[f"clear of {throttle.__name__}"] = [
+            before, get(throttle, address="2001:db8:7::1").status_code
+        ]
     response = get(Unanswered)
     seen["no answer"] = [response.status_code, response["Retry-After"], get(Lenient).status_code]
     try:
@@ -103,6 +117,8 @@ def test_the_throttle_of_the_manual_counts_by_user_or_by_address(tmp_path):
         **dict.fromkeys(["user's header", "no proxy"], one_client),
         "warned after": ["no proxy"],
         **dict.fromkeys(["addresses", "users", "proxy"], six_clients),
+        "declared prefixes": [48, 64],
+        **{f"clear of {name}": [429, 200] for name in ("Logins", "Wide", "OfInstance")},
         "no answer": [503, "1", 200],
         "no limit": "LimitThrottle.limit must be the result of App.limit, not None",
     }

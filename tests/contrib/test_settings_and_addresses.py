@@ -3,7 +3,8 @@
 import pytest
 
 import gossip
-from gossip.contrib._client_address import address_key, check_prefix
+from gossip._util.address_key import address_key
+from gossip.contrib._client_address import check_prefix
 from gossip.contrib._integration import has_key, node_config
 
 KEY = "A" * 43 + "="

@@ -50,6 +50,17 @@ def app(environment, respond):
     respond("200 OK", [])
     return []
 """,
+    "flags": """
+del os.environ["GOSSIP_SEED_WAIT"]
+node = gossip.ProcessNode(state=True, seeds=["pool.example"])
+def app(environment, respond):
+    respond("200 OK", [])
+    return []
+""",
+    "flags_at_import": """
+from flags import app, node
+node.get().state.shared.setdefault("flag", b"off")
+""",
     "slow": """
 import threading
 from wsgi import app, node
@@ -136,6 +147,21 @@ async def test_workers_outlast_their_masters_timeout_and_then_serve(tmp_path, na
         assert server.client.recv(4) == b"HTTP"
         log = server.log()
         assert log.count("Booting worker" if "gunicorn" in name else "Started server") == 2, log
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("program", ["flags", "flags_at_import"])
+@pytest.mark.parametrize(
+    "command",
+    [GUNICORN.replace("--preload ", ""), f"{UVICORN} --interface wsgi --lifespan off"],
+    ids=["gunicorn", "uvicorn"],
+)
+async def test_two_workers_with_shared_records_wait_for_the_pool(tmp_path, command, program):
+    async with waiting(tmp_path, f"{command} {program}:app") as server:
+        await fault_lasts(3)
+        assert_no_response(server)
+        (tmp_path / "dns").touch()
+        assert server.client.recv(4) == b"HTTP"
 
 
 @pytest.mark.slow

@@ -76,14 +76,17 @@ async def test_members_that_do_not_answer_are_passed_over(world):
 
 @pytest.mark.parametrize(("timeout", "seconds"), [(None, 3), (0.5, 0.5)])
 @gossip.sim.test(seeds=1)
-async def test_spread_warns_if_no_member_answers(world, timeout, seconds, caplog):
+async def test_spread_raises_if_no_member_answers(world, timeout, seconds):
     other, writer = await state_pool(world, 2)
     world.block([writer], [other])
     writer.node.state.shared["key"] = b"1"
     began = world.now
-    await writer.node.state.spread(timeout=timeout)
+    with pytest.raises(gossip.TimeoutExpired, match="no member has confirmed 1 shared record,"):
+        await writer.node.state.spread(timeout=timeout)
     assert world.now - began == pytest.approx(seconds, abs=0.2)
-    assert "no member has confirmed 1 shared record," in caplog.text
+    world.heal()
+    await writer.node.state.spread()
+    assert held_by([other]) == {"key": b"1"}
 
 
 @gossip.sim.test(seeds=1)
@@ -97,13 +100,12 @@ async def test_a_node_that_is_alone_does_not_wait(world, caplog):
 
 
 @gossip.sim.test(seeds=1)
-async def test_gossip_confirms_records_without_a_request(world, caplog):
+async def test_gossip_confirms_records_without_a_request(world):
     *others, writer = await state_pool(world, 3)
     writer.node.state.shared.update(RECORDS)
     await asyncio.sleep(30)
     world.block([writer], others)
     await writer.node.state.spread()
-    assert "has confirmed" not in caplog.text
 
 
 @gossip.sim.test(seeds=1)
@@ -121,7 +123,7 @@ async def test_a_malformed_response_confirms_nothing(world):
 
 
 @gossip.sim.test(seeds=1)
-async def test_concurrent_calls_of_spread_share_their_requests(world, monkeypatch, caplog):
+async def test_concurrent_calls_of_spread_share_their_requests(world, monkeypatch):
     other, writer = await state_pool(world, 2)
     block_udp(world, writer, [other])
     driver = writer.node._driver
@@ -136,7 +138,6 @@ async def test_concurrent_calls_of_spread_share_their_requests(world, monkeypatc
 
     await asyncio.gather(*map(write, range(200)))
     assert request.call_count <= 10
-    assert "has confirmed" not in caplog.text
 
 
 @gossip.sim.test(seeds=1)
@@ -148,7 +149,8 @@ async def test_each_call_of_spread_waits_three_seconds_for_an_answer(world):
         await asyncio.sleep(delay)
         began = world.now
         writer.node.state.shared[str(delay)] = b"1"
-        await writer.node.state.spread()
+        with pytest.raises(gossip.TimeoutExpired):
+            await writer.node.state.spread()
         return world.now - began
 
     assert await asyncio.gather(write(0), write(0.7)) == pytest.approx([3, 3], abs=0.2)

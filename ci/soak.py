@@ -39,6 +39,7 @@ TESTS = [
     stories("late_declarations", 2),
     stories("promises", 1),
     stories("entry_promises", 1),
+    stories("copy_promises", 1),
     stories("schema_promises", 1),
     stories("due_promises", 1),
     stories("task_promises", 2, "never_runs_twice or lose_no_entry"),

@@ -1,6 +1,8 @@
-"""The entries of tasks that have not ended shortly before `drain_timeout`."""
+"""The entries of calls and tasks that have not ended shortly before `drain_timeout`."""
 
 import asyncio
+import time
+from contextlib import suppress
 from functools import partial
 
 import pytest
@@ -90,17 +92,6 @@ async def test_a_copy_replaces_the_initial_entry_of_a_new_worker(world):
 
 
 @story_test()
-async def test_an_entry_is_copied_only_when_its_calls_have_ended(world, caplog):
-    pool, (old, new), held = await start(world)
-    calls = asyncio.gather(new.use(held[0], 40), new.use(held[1], 20.5), return_exceptions=True)
-    await asyncio.sleep(1)
-    await pool.stop(old)
-    await calls
-    assert {*ROOMS} - new.rooms.keys() == {held[0]}
-    assert "no member took over 1 entries" in caplog.text
-
-
-@story_test()
 async def test_copies_reach_all_owners_while_some_are_blocked(world, monkeypatch):
     monkeypatch.setattr("gossip._app.limits.BATCH_ENTRIES", 1)
     pool, (old, *others), _ = await start(world, 4)
@@ -120,3 +111,140 @@ async def test_a_refused_copy_is_sent_again(world, monkeypatch):
     monkeypatch.setattr(Readers, "may_receive", lambda _: world.now > accepts_at)
     await pool.stop(old)
     assert new.rooms.keys() == {*ROOMS}
+
+
+class Denied(Exception):
+    pass
+
+
+def chats(app, worker, *, has_tasks=False, store="", item=str):
+    """With `has_tasks`, each key stays held until the worker closes."""
+    worker.settings = {"drain_timeout": 20, "store": store}
+    chats = gossip.Entries[str, list[item]]()
+    function = app.function(handover=chats, timeout=60, serial=False, raises=Denied)
+
+    @function
+    async def say(chat: str, seconds: float) -> None:
+        chats.setdefault(chat, []).append("typing")
+        try:
+            await asyncio.sleep(seconds)
+        finally:
+            chats[chat].remove("typing")
+        chats[chat].append("said")
+
+    @function
+    async def insist(chat: str, seconds: float) -> None:
+        work = asyncio.ensure_future(asyncio.sleep(seconds))
+        with suppress(asyncio.CancelledError):
+            await asyncio.shield(work)
+        await work
+        chats[chat].append("said")
+
+    @function
+    def in_a_thread(chat: str, seconds: float) -> None:
+        time.sleep(seconds)
+        chats[chat].append("said")
+
+    @function
+    def deny(chat: str, seconds: float) -> None:
+        in_a_thread.__wrapped__(chat, seconds)
+        raise Denied
+
+    @function
+    def rebuild(chat: str, seconds: float) -> None:
+        lines = chats.pop(chat)
+        time.sleep(seconds)
+        chats[chat] = [*lines, "said"]
+
+    @function
+    def delete(chat: str, seconds: float) -> None:
+        time.sleep(seconds)
+        del chats[chat]
+
+    async def watch(chat):
+        if worker.name == "w0":
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            await asyncio.sleep(60)
+
+    if has_tasks:
+        app.task(keys=chats, cancel_again=False)(watch)
+    vars(worker).update(locals(), chats=chats.local)
+
+
+async def stop_beside(world, name, seconds, *, declare_new=None, before_the_end=None, **options):
+    """The calls end `seconds` after the stop has begun. Returns their outcomes, and their entries
+    in the new worker."""
+    pool = Pool(world, partial(chats, **options))
+    [old] = await pool.add()
+    await asyncio.gather(*(on(old, old.say.at_owner(room, 0)) for room in ROOMS))
+    [client] = await pool.add(serve=False)
+    calls = [on(client, getattr(client, name).at_owner(room, seconds + 5)) for room in ROOMS]
+    stops_at = world.now + 5
+    await asyncio.sleep(0.1)
+    [new] = await pool.add(1, declare_new)
+    await asyncio.sleep(stops_at - world.now)
+    stop = asyncio.create_task(pool.stop(old))
+    if before_the_end:
+        await asyncio.sleep(19.2)
+        before_the_end()
+    await stop
+    outcomes = await asyncio.gather(*calls, return_exceptions=True)
+    await asyncio.sleep(1)
+    return pool, {*map(type, outcomes)}, [new.chats.get(room) for room in ROOMS]
+
+
+@story_test()
+async def test_a_long_async_call_is_cancelled_and_its_entry_moves_after_its_clean_up(world, caplog):
+    _, outcomes, entries = await stop_beside(world, "say", 30)
+    assert (outcomes, entries) == ({gossip.RequestError}, [["said"]] * len(ROOMS))
+    assert "did not drain" not in caplog.text
+
+
+@pytest.mark.parametrize(("store", "seconds"), [("", 18.8), ("postgresql://db/site", 19.6)])
+@story_test()
+async def test_a_call_that_has_time_or_a_store_is_not_cancelled(world, store, seconds):
+    _, outcomes, _ = await stop_beside(world, "say", seconds, store=store)
+    assert outcomes == {type(None)}
+
+
+@pytest.mark.parametrize("name", ["insist", "in_a_thread"])
+@story_test()
+async def test_the_entry_of_a_call_that_outlasts_the_stop_is_copied(world, name):
+    _, outcomes, entries = await stop_beside(world, name, 30)
+    assert (outcomes, entries) == ({gossip.RequestError}, [["said"]] * len(ROOMS))
+
+
+@pytest.mark.parametrize("has_tasks", [False, True], ids=["alone", "beside a task"])
+@pytest.mark.parametrize("name", ["insist", "in_a_thread", "deny", "rebuild", "delete"])
+@story_test()
+async def test_the_next_owner_has_what_a_call_confirms_after_the_copy(world, name, has_tasks):
+    _, outcomes, entries = await stop_beside(world, name, 19.5, has_tasks=has_tasks)
+    assert outcomes == {Denied if name == "deny" else type(None)}
+    assert entries == [None if name == "delete" else ["said", "said"]] * len(ROOMS)
+
+
+@pytest.mark.parametrize("has_tasks", [False, True], ids=["alone", "beside a task"])
+@story_test()
+async def test_a_late_call_is_not_confirmed_unless_its_change_arrives(
+    world, monkeypatch, has_tasks
+):
+    def refuse():
+        monkeypatch.setattr(Readers, "may_receive", lambda _: False)
+
+    _, outcomes, entries = await stop_beside(
+        world, "in_a_thread", 19.5, has_tasks=has_tasks, before_the_end=refuse
+    )
+    assert (outcomes, entries) == ({gossip.RequestError}, [["said"]] * len(ROOMS))
+
+
+@pytest.mark.parametrize(("seconds", "count"), [(30, 1), (19.5, 2)])
+@story_test()
+async def test_a_version_that_cannot_read_a_copy_keeps_it_for_the_next(world, seconds, count):
+    unable = partial(chats, item=int)
+    pool, _, entries = await stop_beside(world, "in_a_thread", seconds, declare_new=unable)
+    assert not any(entries)
+    *_, unable_worker = pool.workers.values()
+    [last] = await pool.add()
+    await pool.stop(unable_worker)
+    assert [last.chats.get(room) for room in ROOMS] == [["said"] * count] * len(ROOMS)

@@ -1,8 +1,10 @@
-"""Copies the entries of tasks that have not ended shortly before `drain_timeout`.
+"""An entry moves only when no call or task holds its key. Without a store, work that outlasts a
+stop would so take its entry with it. Shortly before `drain_timeout`, such entries are copied.
 
-The next owner keeps a copy as a provisional entry. The task still holds its key, so no call and no
-task uses the copy until this member has closed. If the task ends in time, its entry replaces the
-copy. The task may also have deleted its entry, so the copy is then withdrawn.
+The next owner keeps a copy as a provisional entry. The key is still held, so nothing uses the copy
+until this member has closed. If the work ends in time, its entry replaces the copy.
+
+The numbers are those of the rules under "Copies" in docs/internals/protocol/app.md.
 """
 
 from __future__ import annotations
@@ -23,41 +25,46 @@ class Copies:
     """Sends the copies of one dict.
 
     Attributes:
-        sent: the keys of which a peer may have a copy.
-        confirmed: the keys of which a peer has a copy.
+        current: the keys whose owners have the entry as the last call has left it, or later. That
+            includes an entry that is gone.
     """
 
     def __init__(self, group: Group, parts: Parts[..., bool]) -> None:
         self._group, self._parts = group, parts
-        # For each owner. A withdrawal must not overtake a large copy, which is sent in parts.
+        # For each owner. A request must not overtake a large copy, which is sent in parts.
         self._sending: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
-        self.sent: set[bytes] = set()
-        self.confirmed: set[bytes] = set()
-        self._skipped: set[bytes] = set()  # their entries are deleted, or cannot be encoded
+        self._sent: set[bytes] = set()  # the keys of which a peer may have a copy
+        self._unchanged: set[bytes] = set()  # no call has ended since the entry was encoded
+        self.current: set[bytes] = set()
 
     async def send_all(self) -> None:
-        """Repeats, because a call may still end, an owner may refuse, or a first owner may start.
-        An owner that hangs delays no other owner."""
-        while left := [key for key in self._group.tasks if self._lacks_copy(key)]:
-            for owner, keys in self._by_owner(left).items():
-                if not self._sending[owner].locked():
-                    self._group.app.spawn(self._send(owner, keys))
+        """Rule 2 (Copy). It repeats, because an owner may refuse, a first owner may start, or an
+        entry may come back. An owner that hangs delays no other owner."""
+        while True:
+            self._send_soon([key for key in self._group.running if self._lacks_copy(key)])
             await asyncio.sleep(limits.REFUSED_SECONDS)
 
+    def renew(self, key: bytes) -> None:
+        """Rule 3 (Renew): a call for this key has ended."""
+        self.current.discard(key)
+        self._unchanged.discard(key)
+        self._send_soon([key])
+
     async def withdraw(self, keys: list[bytes]) -> None:
-        """Call this for keys whose tasks have ended, before they are released."""
-        while by_owner := self._by_owner([key for key in keys if key in self.sent]):
+        """Rule 5 (Replace). Call this for keys that are free, before they are released."""
+        while by_owner := self._by_owner([key for key in keys if key in self._sent]):
             owner, some = by_owner.popitem()
             async with self._sending[owner]:
                 is_withdrawn = await self._request(owner, {}, some)
             if is_withdrawn:
-                self.sent.difference_update(some)
-                self.confirmed.difference_update(some)
+                self._sent.difference_update(some)
             else:
                 await asyncio.sleep(limits.REFUSED_SECONDS)
 
     def _lacks_copy(self, key: bytes) -> bool:
-        return key not in self.confirmed and key not in self._skipped
+        if key not in self.current:
+            return True
+        return key not in self._sent and self._group.entries.has_key(key)
 
     def _by_owner(self, keys: list[bytes]) -> dict[str, list[bytes]]:
         """Leaves out the keys whose owners take no copies."""
@@ -67,33 +74,49 @@ class Copies:
                 by_owner.setdefault(owner, []).append(key)
         return by_owner
 
+    def _send_soon(self, keys: list[bytes]) -> None:
+        for owner, some in self._by_owner(keys).items():
+            self._group.app.spawn(self._send(owner, some))
+
     async def _send(self, owner: str, keys: list[bytes]) -> None:
         """Sends many batches at once, because a busy loop has only a few turns left."""
 
         async def send_batches() -> None:
-            while batch := self._next_batch(keys):
-                self.sent.update(map(key_bytes, batch))
-                if not await self._request(owner, batch, []):
+            while keys:
+                batch, gone = self._next_batch(keys)
+                copied = {*map(key_bytes, batch)}
+                withdrawn = [key for key in gone if key in self._sent]
+                self._sent |= copied
+                if (batch or withdrawn) and not await self._request(owner, batch, withdrawn):
                     return
-                self.confirmed.update(map(key_bytes, batch))
+                self._sent.difference_update(withdrawn)
+                self.current |= self._unchanged.intersection([*copied, *gone])
+                self._group.app.notify()
 
+        if self._sending[owner].locked():
+            return  # `send_all` tries again, with all keys in one batch
         async with self._sending[owner]:
             await gather(send_batches() for _ in range(min(len(keys), limits.TASK_COPY_BATCHES)))
 
-    def _next_batch(self, keys: list[bytes]) -> dict[object, bytes]:
-        """Encodes the entries of the last keys, and removes those keys from the list."""
-        group, size = self._group, 0
+    def _next_batch(self, keys: list[bytes]) -> tuple[dict[object, bytes], list[bytes]]:
+        """Encodes the entries of the last keys, and removes those keys from the list. Also returns
+        the keys whose entries are gone."""
+        group = self._group
         batch: dict[object, bytes] = {}
-        while keys and len(batch) < limits.BATCH_ENTRIES and size < limits.BATCH_BYTES:
+        gone: list[bytes] = []
+        size = 0
+        while keys and len(batch) + len(gone) < limits.BATCH_ENTRIES and size < limits.BATCH_BYTES:
             key = keys.pop()
-            # A call or a thread may be in the middle of a change.
-            if key not in group.tasks or key in group.threads or group.has_calls(key):
+            if key not in group.running:
                 continue
-            if not (encoded := group.entries.copy(key)):
-                self._skipped.add(key)
+            self._unchanged.add(key)
+            encoded = group.entries.copy(key)
+            # A call that still runs may have taken its entry out only for a while.
+            if not (encoded or group.entries.has_key(key) or key in group.executing):
+                gone.append(key)
             batch |= encoded
             size += sum(map(len, encoded.values()))
-        return batch
+        return batch, gone
 
     async def _request(
         self, owner: str, batch: dict[object, bytes], withdrawn: list[bytes]

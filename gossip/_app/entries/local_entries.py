@@ -158,6 +158,8 @@ class LocalEntries:
     def delete_provisional(self, keys: Iterable[object]) -> None:
         for key in self.provisional.intersection(keys):
             self.values.pop(key, None)
+            if key in self.unread:
+                self._pop_unread(key)
             self.provisional.discard(key)
             self.announce(key_bytes(key))
 
@@ -309,7 +311,9 @@ class LocalEntries:
                 continue
             if key in provisional and (type(value) is Unread or self._has_entry(key)):
                 continue
-            if key in self.provisional and type(value) is not Unread:
+            if key in self.provisional and key in self.unread:  # a copy
+                self.delete_provisional([key])
+            elif key in self.provisional and type(value) is not Unread:
                 values.pop(key, None)
             elif replace and key in values and type(value) is not Unread:
                 self.discarded += 1
@@ -337,6 +341,14 @@ class LocalEntries:
                 f"cannot read {len(self.unread)} entries of {self.name}: {self._unread_problem}. "
                 "It keeps them for a version that can, and refuses calls for their keys",
             )
+
+    def add_copies(self, sender: str, entries: list[tuple[Any, object]]) -> None:
+        """A copy is newer than any other provisional entry. Unlike an initial entry, it is kept
+        even if it cannot be read."""
+        self.delete_provisional(key for key, _ in entries)
+        new = [entry for entry in entries if not self._has_entry(entry[0])]
+        self.add(sender, new, replace=False)
+        self.provisional.update(key for key, _ in new if key in self)
 
     def discard(self, sender: str, reason: str) -> None:
         """Counts and reports an entry that has arrived, and is not stored."""

@@ -31,6 +31,11 @@ class Deadlines:
         task.uncancel()
         return True
 
+    def expire_now(self, task: asyncio.Task[Any]) -> None:
+        """Brings the deadline of a task forward, if it has one."""
+        if self._tasks.pop(task, None) is not None:
+            task.cancel()
+
     def close(self) -> None:
         self._arm(inf)
 

@@ -24,8 +24,8 @@ class EntryKeys(Keys):
 
     _listener: KeyListener
 
-    def __init__(self, app: AppContext, executor: Executor, function: str, in_thread: bool) -> None:
-        self._app, self._executor, self._in_thread = app, executor, in_thread
+    def __init__(self, app: AppContext, executor: Executor, function: str) -> None:
+        self._app, self._executor = app, executor
         self._group = group = executor.handover.groups[function]
         super().__init__(group.ownership, group.name)
         # The keys whose entries are due to expire. `argument` treats them as removed, so that their
@@ -63,10 +63,10 @@ class EntryKeys(Keys):
         return self._group.may_run(key)
 
     def hold(self, key: bytes) -> None:
-        self._group.begin_task(key, self._in_thread)
+        self._group.begin_task(key)
 
     def free(self, key: bytes) -> None:
-        self._group.end_task(key, self._in_thread)
+        self._group.end_task(key)
 
     @asynccontextmanager
     async def use(self, key: bytes) -> AsyncIterator[None]:

@@ -15,7 +15,7 @@ _UNION_TAG = b"\xdc\x00\x04"
 _ARRAYS = {*range(0x90, 0xA0), 0xDC, 0xDD}
 _MAPS = {*range(0x80, 0x90), 0xDE, 0xDF}
 _EXTENSION_HEAD_BYTES = {0xC7: 3, 0xC8: 4, 0xC9: 6, **dict.fromkeys(range(0xD4, 0xD9), 2)}
-_WRAPPERS, _LARGE_INT = (1, 3, 4), 2
+_WRAPPERS, _LARGE_INT = (1, 3, 4, 5), 2
 _DECIMAL_BITS_MAX = 2048  # Python refuses to write or parse very many digits
 _DEPTH_MAX = 200  # the module json recurses, also in the program that reads the output
 

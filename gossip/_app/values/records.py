@@ -1,7 +1,8 @@
 """The converters for dataclasses, named tuples and TypedDicts.
 
 A receiver runs the constructor of a dataclass, because `__post_init__` may create what cannot be
-sent, such as a lock. Afterwards it restores each field that the constructor has changed.
+sent, such as a lock. Afterwards it restores each field that the constructor has changed. If a
+property's setter changes that value again, the object is refused.
 
 A constructor may refuse an argument of a call, but not an entry (`private`): its checks are for new
 objects, and the program may have changed the fields since.
@@ -41,9 +42,12 @@ def keeping_fields(
 
     A field keeps what the constructor has put there if that has the same encoding, such as a
     Counter made of a dict. The constructor may also have changed a value in place.
+
+    The values of an entry may break their annotations. Raises TypeError if a setter keeps one from
+    being restored.
     """
     sent = {
-        name: fields[name].encode(value)
+        name: fields[name].encode(value, lenient=True)
         for name, value in values.items()
         if type(value) not in _IMMUTABLE
     }
@@ -52,15 +56,39 @@ def keeping_fields(
         name: values[name].copy() for name in sent if isinstance(values[name], _CONTAINERS)
     }
     instance = construct()
+    has_run_setter = False
     for name, value in values.items():
         now, field = getattr(instance, name, _MISSING), fields[name]
         if now is value and name not in sent:
             continue
-        data = sent.get(name) or field.encode(value)
+        data = sent.get(name) or field.encode(value, lenient=True)
         if _encoding(field, now) != data:
             intact = _encoding(field, spare[name]) == data
-            object.__setattr__(instance, name, spare[name] if intact else field.decode(data))
+            original = spare[name] if intact else field.decode(data, lenient=True)
+            object.__setattr__(instance, name, original)
+            has_run_setter |= _has_setter(type(instance), name)
+    for name, value in values.items() if has_run_setter else ():  # it may change any field
+        data = sent.get(name) or fields[name].encode(value, lenient=True)
+        _require_unchanged(instance, name, fields[name], data)
     return instance
+
+
+def _require_unchanged(instance: object, name: str, field: Converter, data: bytes) -> None:
+    """Equal sets may have different encodings, and a NaN does not equal its copy."""
+    now = getattr(instance, name, _MISSING)
+    if _encoding(field, now) != data and (now == field.decode(data, lenient=True)) is not True:
+        raise TypeError(
+            f"a setter changes {type(instance).__name__}.{name} each time that it arrives. Declare "
+            "the attribute that holds the value as the field, instead of the property"
+        )
+
+
+def _has_setter(kind: type, name: str) -> bool:
+    for base in kind.__mro__:  # `inspect.getattr_static` takes longer than a small call
+        if name in vars(base):
+            found = type(vars(base)[name])
+            return found is not MemberDescriptorType and hasattr(found, "__set__")
+    return False
 
 
 @lru_cache(maxsize=256)  # once for each class
@@ -75,7 +103,7 @@ def warn_of_constructor(kind: str, error: str) -> None:
 
 def _encoding(field: Converter, value: object) -> bytes | None:
     try:
-        return field.encode(value)
+        return field.encode(value, lenient=True)
     except (TypeError, ValueError):
         return None
 
@@ -220,7 +248,6 @@ def _has_generated_init(kind: Any) -> bool:
 
 def _only_sets_fields(kind: Any) -> bool:
     """Whether making an instance runs none of the program's code."""
-    attributes = [inspect.getattr_static(kind, name, None) for name in kind.__dataclass_fields__]
     return (
         _has_generated_init(kind)
         and type(kind).__call__ is type.__call__
@@ -228,8 +255,5 @@ def _only_sets_fields(kind: Any) -> bool:
         and kind.__getattribute__ is object.__getattribute__
         and (kind.__setattr__ is object.__setattr__ or kind.__dataclass_params__.frozen)
         and not any(hasattr(kind, name) for name in ("__post_init__", "__del__", "__getattr__"))
-        and all(
-            type(each) is MemberDescriptorType or not hasattr(type(each), "__set__")
-            for each in attributes
-        )
+        and not any(_has_setter(kind, name) for name in kind.__dataclass_fields__)
     )

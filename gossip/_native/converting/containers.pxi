@@ -57,7 +57,7 @@ cdef int write_items(Writer w, Converter item, items) except -1:
         left = 0
     else:
         for each in items:
-            item.write(w, each)
+            write_value(w, item, each)
             left -= 1
     w.depth -= 1
     return check_count(left)
@@ -98,8 +98,8 @@ cdef int write_map(Writer w, Converter key, Converter item, dict items, bint as_
     for name, each in items.items():
         if as_pairs:
             w.array(2)
-        key.write(w, name)
-        item.write(w, each)
+        write_value(w, key, name)
+        write_value(w, item, each)
         left -= 1
     w.depth -= 1
     return check_count(left)
@@ -174,7 +174,7 @@ cdef class FixedTuple(Converter):
         w.enter()
         w.array(len(self.items))
         for i in range(len(self.items)):
-            (<Converter>self.items[i]).write(w, (<tuple>value)[i])
+            write_value(w, <Converter>self.items[i], (<tuple>value)[i])
         w.depth -= 1
         return 0
 

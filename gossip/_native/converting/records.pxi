@@ -75,6 +75,13 @@ cdef class Record(Converter):
             raise TypeError(f"{self.kind.__name__} lacks {', '.join(sorted(missing))}")
         return 0
 
+    @cython.final
+    cdef inline int write_field(self, Writer w, Field field, value) except -1:
+        w.raw(field.at, field.size)
+        if w.lenient:
+            return write_leniently(w, field.converter, value, f"{self.kind.__name__}.{field.name}")
+        return field.converter.write(w, value)
+
     cdef int write(self, Writer w, value) except -1:
         if type(value) is not self.kind:    # a subclass would lose its class and its own fields
             raise mismatch(self.kind.__name__, value)
@@ -84,8 +91,7 @@ cdef class Record(Converter):
         w.map(self.count + (0 if further is None else len(further)))
         try:
             while field is not None:
-                w.raw(field.at, field.size)
-                field.converter.write(w, self.get(value, field.name))
+                self.write_field(w, field, self.get(value, field.name))
                 field = field.next
         except (TypeError, ValueError) as error:
             raise self.in_field(field.name, error) from None
@@ -177,8 +183,7 @@ cdef class TypedDict(Record):
         try:
             while field is not None:
                 if field.name in values:
-                    w.raw(field.at, field.size)
-                    field.converter.write(w, values[field.name])
+                    self.write_field(w, field, values[field.name])
                 field = field.next
         except (TypeError, ValueError) as error:
             raise self.in_field(field.name, error) from None

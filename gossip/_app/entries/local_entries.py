@@ -241,7 +241,7 @@ class LocalEntries:
 
     def _encode(self, key: object, value: object, most: int) -> bytes | None:
         try:
-            data = self.codec.encode((key, value))
+            data = self.codec.encode_to_move((key, value))
         except ArgumentError as error:
             self.report("encode", f"cannot hand over the entry {key!r}: {error}")
             return None

@@ -7,5 +7,6 @@
 * The features are `functions/` with its `entries/`, `cache/`, `presence/`, `jobs/`, `tasks/`, and
   `rate_limit/` with `_native/limiter.pyx`.
 * `ownership/` gives each key an owner, and `peers/` watches the sessions with other members.
-* `execution/` runs the user's code, and `values/` turns values into bytes.
+* `execution/` runs the user's code, and `values/` turns values into bytes. `enums.py` finds the
+  peers that would misread some.
 """

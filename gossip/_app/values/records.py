@@ -47,7 +47,7 @@ def keeping_fields(
     being restored.
     """
     sent = {
-        name: fields[name].encode(value, lenient=True)
+        name: fields[name].encode_leniently(value)
         for name, value in values.items()
         if type(value) not in _IMMUTABLE
     }
@@ -61,14 +61,14 @@ def keeping_fields(
         now, field = getattr(instance, name, _MISSING), fields[name]
         if now is value and name not in sent:
             continue
-        data = sent.get(name) or field.encode(value, lenient=True)
+        data = sent.get(name) or field.encode_leniently(value)
         if _encoding(field, now) != data:
             intact = _encoding(field, spare[name]) == data
-            original = spare[name] if intact else field.decode(data, lenient=True)
+            original = spare[name] if intact else field.decode_leniently(data)
             object.__setattr__(instance, name, original)
             has_run_setter |= _has_setter(type(instance), name)
     for name, value in values.items() if has_run_setter else ():  # it may change any field
-        data = sent.get(name) or fields[name].encode(value, lenient=True)
+        data = sent.get(name) or fields[name].encode_leniently(value)
         _require_unchanged(instance, name, fields[name], data)
     return instance
 
@@ -76,7 +76,7 @@ def keeping_fields(
 def _require_unchanged(instance: object, name: str, field: Converter, data: bytes) -> None:
     """Equal sets may have different encodings, and a NaN does not equal its copy."""
     now = getattr(instance, name, _MISSING)
-    if _encoding(field, now) != data and (now == field.decode(data, lenient=True)) is not True:
+    if _encoding(field, now) != data and (now == field.decode_leniently(data)) is not True:
         raise TypeError(
             f"a setter changes {type(instance).__name__}.{name} each time that it arrives. Declare "
             "the attribute that holds the value as the field, instead of the property"
@@ -103,7 +103,7 @@ def warn_of_constructor(kind: str, error: str) -> None:
 
 def _encoding(field: Converter, value: object) -> bytes | None:
     try:
-        return field.encode(value, lenient=True)
+        return field.encode_leniently(value)
     except (TypeError, ValueError):
         return None
 

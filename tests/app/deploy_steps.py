@@ -46,6 +46,11 @@ with_both_classes = partial(
     shop, types=BASKET, entry="Cart | Basket", put=f"{EITHER}.append(n)", get=EITHER
 )
 
+OF_DICT_OR_CLASS = "(cart['items'] if type(cart) is dict else cart.items)"
+with_dict = partial(
+    shop, new="{'items': []}", put=f"{OF_DICT_OR_CLASS}.append(n)", get=OF_DICT_OR_CLASS
+)
+
 with_new_names = partial(shop, add="put", show="view")
 FORMER_NAMES = """
 @app.function(handover=carts)
@@ -111,6 +116,16 @@ STEPS = {
         with_both_keys(),
         with_both_keys(user="str(user)", below=converting("carts[str(user)] = carts.pop(user)")),
         shop(key="str", user="str(user)"),
+    ],
+    "turn a dict into a class": [
+        with_dict(entry="dict[str, list[int]]"),
+        with_dict(entry="dict[str, list[int]] | Cart"),
+        with_dict(
+            entry="dict[str, list[int]] | Cart",
+            new="Cart()",
+            below=converting(f"carts[user] = Cart(items={OF_DICT_OR_CLASS})"),
+        ),
+        shop(),
     ],
     "replace a class": [
         shop(),

@@ -95,7 +95,7 @@ def member(name, *seeds, serve=True):
     with node, app.run(node, serve=serve):
         calls = app._twin._features.running(Calls)
         try:
-            yield SimpleNamespace(**locals())
+            yield SimpleNamespace(**locals() | {"counts": counts.local})
         finally:
             may_end.set()
 

@@ -86,7 +86,7 @@ async def test_a_rollback_drops_an_extra_field_that_was_declared_under_its_name(
 async def test_the_first_worker_with_an_added_function_has_all_entries(world, store):
     old, new = STEPS["add a function to a dict"]
     deploys = await shipped(world, store, old)
-    assert len((await deploys.start(new)).carts) == len(USERS)
+    assert len((await deploys.start(new)).carts.local) == len(USERS)
     world.kill(deploys.workers.pop().host)
     await asyncio.sleep(5)
     assert len(await deploys.check()) == (0 if store else len(USERS))

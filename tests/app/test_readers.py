@@ -20,8 +20,7 @@ once = gossip.sim.test(seeds=1)
 
 def site(store, report_timeout=100, **options):
     def declare(app, worker):
-        counter(app, worker, store=store, **options)
-        views = worker.views
+        views = counter(app, worker, store=store, **options)
 
         @app.function(timeout=100)
         async def pause(seconds: float) -> None:

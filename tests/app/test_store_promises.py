@@ -60,7 +60,7 @@ class Site(Pool):
 
         @app.function(handover=lists)
         async def everything() -> dict[str, list[int]]:
-            return lists
+            return lists.copy()
 
         @app.function(handover=lists, timeout=60, serial=False)
         async def act_late(key: str, kind: str, number: int) -> None:
@@ -84,7 +84,7 @@ class Site(Pool):
         async def work():
             await asyncio.gather(client(), client())
 
-        worker.lists, worker.act, worker.everything = lists, act, everything
+        worker.lists, worker.act, worker.everything = lists.local, act, everything
         worker.slow_acts = [act_late, act_late, act_in_a_thread]
         worker.export = export
         worker.work = work
@@ -159,7 +159,7 @@ class SerialSite(Site):
 
         @app.function(handover=lists, serial=False)
         async def everything() -> dict[str, list[int]]:
-            return lists
+            return lists.copy()
 
         async def client():
             while self.busy and not worker.stopping:

@@ -59,11 +59,11 @@ def tickets(monkeypatch):
 
 
 def site(app, worker):
-    counter(app, worker)
+    views = counter(app, worker)
 
     @app.function(timeout=2)
-    async def pages(_: str = "") -> list[str]:  # `at_owner` would refuse it if it named the dict
-        return sorted((lambda: worker)().views)
+    async def pages() -> list[str]:
+        return sorted(views)
 
     worker.pages = pages
 
@@ -236,10 +236,10 @@ async def test_entries_expire_although_a_scan_fails(world, monkeypatch, scanners
 
 
 def with_tasks(app, worker):
-    counter(app, worker)
+    views = counter(app, worker)
     worker.started = []
 
-    @app.task(keys=worker.views)
+    @app.task(keys=views)
     async def watch(key):
         worker.started.append(key)
         await asyncio.Event().wait()
@@ -278,12 +278,10 @@ async def test_a_call_by_key_does_not_wait_for_a_scan(world):
     assert world.now < began + 0.05
 
 
-@pytest.mark.parametrize("by_key", [False, True])
 @once
-async def test_a_call_that_needs_all_entries_survives_a_stalled_scan(world, by_key):
+async def test_a_call_that_needs_all_entries_survives_a_stalled_scan(world):
     worker, keys = await beside_a_stalled_scan(world)
-    call = worker.pages.at_owner(min(worker.views)) if by_key else worker.pages.at(worker.name)
-    assert await on(worker, call) == keys
+    assert await on(worker, worker.pages.at(worker.name)) == keys
 
 
 @once

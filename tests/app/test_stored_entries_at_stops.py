@@ -23,7 +23,7 @@ async def reads_in_its_finally(views, page):
     try:
         await forever()
     finally:
-        dict(views)[page]
+        assert page in views
 
 
 async def raises_in_its_finally(views, page):
@@ -74,6 +74,7 @@ def declare(app, worker, code):
         await code(views, page)
 
     worker.wait = wait
+    worker.guarded_views = views
 
 
 async def call_each(call):
@@ -260,11 +261,11 @@ async def test_a_change_that_a_closed_store_refuses_is_no_initial_entry_of_the_n
 def add_slow_task(app, worker, seconds):
     """Declares a task for each entry, which outlasts the stop by that many seconds."""
 
-    @app.task(keys=worker.views, cancel_again=False)
+    @app.task(keys=worker.guarded_views, cancel_again=False)
     async def follow(page: str) -> None:
         with suppress(asyncio.CancelledError):  # by the drain
             await forever()
-        await returns(worker.views, page)
+        await returns(worker.guarded_views, page)
         await asyncio.sleep(seconds)
 
 
@@ -433,10 +434,10 @@ async def test_code_that_ends_after_a_failed_write_removes_no_entry_of_a_new_run
         async def follow(page):
             with suppress(asyncio.CancelledError):  # by the drain
                 await forever()
-            await cleans_up_slowly(worker.views, page)
+            await cleans_up_slowly(worker.guarded_views, page)
 
         if late == "task":
-            app.task(keys=worker.views, cancel_again=False)(follow)
+            app.task(keys=worker.guarded_views, cancel_again=False)(follow)
         async with app.run(node):
             await count(worker, KEYS)
             if late == "call":

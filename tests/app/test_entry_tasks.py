@@ -59,12 +59,11 @@ def pool_of_rooms(world, store, **options):
 async def test_an_entry_has_a_task_while_it_exists(world, store, how):
     pool, log = pool_of_rooms(world, store)
     [worker] = await pool.add()
-    call = getattr(worker, how)
-    await call(7)
+    await worker.count(7)
     await asyncio.sleep(2.5)
-    assert await call(7, True) == 2
+    assert await getattr(worker, how)(7, True) == 2
     await asyncio.sleep(0.1)
-    await call(7)
+    await worker.count(7)
     await asyncio.sleep(0.1)
     assert log == [("start", 7, 0), ("end", 7, 2), ("start", 7, 0)]
 
@@ -281,8 +280,9 @@ def feeds(app, worker, *, period):
 async def test_a_task_cannot_assign_its_entry_while_the_deletion_is_saved(world, how):
     [worker] = await Pool(world, partial(feeds, period=0.02)).add()
     model_at(URL).latency = 0.1
-    for keep in True, True, False:
-        await on(worker, getattr(worker.count, how)("news", keep))
+    call = getattr(worker.count, how)
+    for each, keep in (worker.count.at_owner, True), (call, True), (call, False):
+        await on(worker, each("news", keep))
         await asyncio.sleep(1)
     assert (worker.cursors, stored(), worker.starts, stats(worker, "follow")["running"]) == (
         {},

@@ -28,19 +28,23 @@ def make_app():
             counts[key] = counts.get(key, 0) + 1
             return counts[key]
 
-    return app, add
+    @app.function(timeout=60)
+    def ping() -> str:
+        return "pong"
+
+    return app, add, ping
 
 
 @pytest.mark.slow
 def test_threads_call_blocking_functions_while_a_member_joins_and_leaves():
-    (first, add), (second, add_there) = make_app(), make_app()
+    (first, add, _), (second, _, ping) = make_app(), make_app()
     with pytest.raises(gossip.StateError, match="does not run"):
         add.at_owner(1, 0)
     with gossip.blocking.Node("a") as a, first.run(a), ThreadPoolExecutor(4) as threads:
         results = threads.map(lambda number: add.at_owner(number % 10, 2), range(200))
         with gossip.blocking.Node("b") as b:
             second.start(b)
-            assert set(add_there.at_all(99, 0)) == {"a", "b"}
+            assert ping.at_all() == {"a": "pong", "b": "pong"}
         assert sorted(results) == sorted([*range(1, 21)] * 10)
         assert [add.at_owner(key, 0) for key in range(10)] == [21] * 10
 
@@ -106,5 +110,5 @@ def test_the_service_of_the_manual_counts():
     exec(block("docs/functions.md", "FastAPI("), service)
     with TestClient(service["app"]) as client:
         assert [client.post("/rooms/r7?text=hi").json() for _ in range(2)] == [1, 2]
-        service["rooms"]["r7"] *= 50
+        service["rooms"].local["r7"] *= 50
         assert client.post("/rooms/r7?text=hi").json() == 100

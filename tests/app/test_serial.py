@@ -399,7 +399,7 @@ async def test_the_owner_decides_whatever_the_callers_version_declares(world):
     [old] = await bank.add(1, bank.version(), serve=False)
     calls = [on(old, old.deposit.at_owner("a")) for _ in range(200)]
     assert await asyncio.gather(*calls) == [*range(1, 201)]
-    assert await on(old, old.deposit.at("w0", "b")) == 1
+    assert await on(old, old.deposit.at("w0", "a")) == 201
 
 
 @gossip.sim.test(seeds=1)

@@ -97,11 +97,11 @@ def pair():
         assert old.stdout.readline() == b"serving\n"
         for page in PAGES:
             count.at_owner(page)
-        assert len(views) < len(PAGES)
+        assert len(views.local) < len(PAGES)
         return old
 
     def assert_has_left():
-        assert views == dict.fromkeys(PAGES, 1)
+        assert views.local == dict.fromkeys(PAGES, 1)
         assert node.member("old").status == "left"
 
     with blocking_node("new") as node, site.run(node), ThreadPoolExecutor(1) as threads:
@@ -112,7 +112,7 @@ def pair():
                 hold=lambda: threads.submit(hold.at, "old"),
             )
         finally:
-            views.clear()
+            views.local.clear()
             for old in started:
                 old.kill()
                 old.communicate()

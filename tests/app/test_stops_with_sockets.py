@@ -42,7 +42,7 @@ async def test_the_entry_of_a_stuck_task_is_copied_unless_a_thread_uses_it(has_t
 
         if has_thread:
             app.task(keys=rooms)(read)
-        return app, rooms, open_room
+        return app, rooms.local, open_room
 
     (old, old_rooms, open_room), (new, new_rooms, _) = declare(True), declare(False)
     async with gossip.Node("new") as stays, new.run(stays):

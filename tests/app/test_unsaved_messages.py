@@ -46,7 +46,8 @@ async def listen(world, *topics):
 async def test_a_topic_gets_one_gap_when_the_store_takes_writes_again(world, by_key):
     [worker] = await Pool(world, rooms).add()
     gaps = await listen(world, "saved", "lost")
-    await on(worker, worker.say.at_owner("saved"))
+    for room in "saved", "lost":  # a call by `at` adds no entry
+        await on(worker, worker.say.at_owner(room))
     model_at(URL).fail("full")
     for _ in range(10):
         call = worker.say.at_owner("lost") if by_key else worker.say.at(worker.name, "lost")

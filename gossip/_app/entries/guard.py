@@ -10,12 +10,15 @@ reads a wrong value, or makes a change that is lost. The guard refuses such code
 | other code, such as a thread without the call's context | an entry whose call runs now |
 
 No decision depends on who owns a key. So a test with one worker finds a wrong use, and a move
-never interrupts a right one.
+never interrupts a right one. A refusal puts back what the code has removed, or `new[key] =
+old.pop(key)` would lose the entry.
 """
 
 from __future__ import annotations
 
 import reprlib
+from collections.abc import Iterable
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, NoReturn
 
 from gossip._app.functions import nesting
@@ -26,6 +29,10 @@ from gossip.errors import ArgumentError, StateError
 if TYPE_CHECKING:
     from gossip._app.entries.group import Group
     from gossip._app.entries.keyless_call import KeylessCall
+
+_MISSING = object()
+_last_removal: ContextVar[tuple[Group, bytes, object] | None] = ContextVar("removal", default=None)
+"""For code outside calls: the group, the key, and the item of `Group.taken`."""
 
 
 class Guard:
@@ -38,19 +45,34 @@ class Guard:
     def require_read(self, key: object) -> None:
         self._require_key(key, changes=False)
 
-    def require_write(self, key: object) -> None:
-        call = self._require_key(key, changes=True)
-        if call is not None and key not in self._group.entries.values and not call.may_add(key):
-            self._refuse(
-                f"{call.name} was called without a key, so it cannot add the entry "
-                f"{reprlib.repr(key)} to {self._name}. Add an entry in a call by at_owner, and "
-                "read one that may be missing with `get`"
-            )
+    def require_write(self, keys: Iterable[object]) -> None:
+        """Admits all the keys, or none."""
+        call, missing = None, []
+        for key in keys:
+            call = self._require_key(key, changes=True)
+            if call is None or key in self._group.entries.values:
+                continue
+            if not call.may_add(key):
+                self._refuse(
+                    f"{call.name} was called without a key, so it cannot add the entry "
+                    f"{reprlib.repr(key)} to {self._name}. Add an entry in a call by at_owner, and "
+                    "read one that may be missing with `get`"
+                )
+            missing.append(key)
+        if call is not None:
+            call.on_additions(missing)
 
     def require_removal(self, key: object) -> None:
         call = self._require_key(key, changes=True)
-        if call is not None and key in self._group.entries.values:
-            call.on_removal(key)
+        group = self._group
+        if (value := group.entries.values.get(key, _MISSING)) is _MISSING:
+            return
+        if call is not None:
+            call.on_removal(key, value)
+        else:
+            data = key_bytes(key)
+            item = group.taken[data] = key, value
+            _last_removal.set((group, data, item))
 
     def require_all(self) -> None:
         run = _executing_call()
@@ -95,7 +117,7 @@ class Guard:
         if data in group.executing:
             return True
         link = group.app.name, group.name, data, group.app.local.name
-        return link in (nesting.held_by_callers.get() or ())
+        return data in group.tasks and link in (nesting.held_by_callers.get() or ())
 
     def _open(self, run: Run, *, changes: bool) -> KeylessCall:
         """Admits a call without a key. One that has not waited for this group may lack entries."""
@@ -121,6 +143,7 @@ class Guard:
 
     def _refuse(self, text: str) -> NoReturn:
         """Also logs, because nobody may await a background task."""
+        _undo_removals()
         self._group.entries.warn("refused", f"refuses a use of entries: {text}")
         raise StateError(text)
 
@@ -136,6 +159,24 @@ class Guard:
 def _executing_call() -> Run | None:
     run = nesting.caller.get()
     return run if isinstance(run, Run) and run.is_executing else None
+
+
+def _undo_removals() -> None:
+    run = _executing_call()
+    if run is not None and run.keyless is not None:
+        run.keyless.undo_removals()
+    elif run is not None and run.key is not None:
+        _put_back(run.served.group, run.key)
+    elif (last := _last_removal.get()) is not None:
+        group, data, item = last
+        if group.taken.get(data) is item:  # or else that call or task has ended
+            _put_back(group, data)
+
+
+def _put_back(group: Group, data: bytes) -> None:
+    if (item := group.taken.get(data)) is not None and not group.entries.has_key(data):
+        key, value = item
+        group.entries.values[key] = value
 
 
 def _encoded(key: object) -> bytes | None:

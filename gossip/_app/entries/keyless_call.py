@@ -17,7 +17,7 @@ refused before it begins, or fails after it has ended:
 from __future__ import annotations
 
 import reprlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from gossip._app.entries.group import Group
 from gossip._app.entries.local_entries import equal_keys
@@ -26,7 +26,7 @@ from gossip.errors import ArgumentError, RequestError, UnavailableError
 
 
 class KeylessCall:
-    """One such call of a function that may use entries. The guard calls `may_add` and `on_removal`
+    """One such call of a function that may use entries. The guard calls its methods for keys
     in any thread.
 
     Args:
@@ -50,7 +50,8 @@ class KeylessCall:
         self._gaps: dict[Group, str] = {}  # why this member's part may be wrong
         self._moves_before: dict[Group, int] = {}
         self._failure = ""
-        self._removed: set[object] = set()
+        self._drops_before: dict[Group, int] = {}
+        self._removed: dict[object, object] = {}  # and not put back
         self._added: dict[bytes, object] = {}
 
     async def wait_for_moves(self, seconds: float) -> None:
@@ -64,6 +65,7 @@ class KeylessCall:
         if not is_ready():
             await self._own.app.until(is_ready, seconds)
         self._active = self._ownership.view.active
+        self._drops_before = {group: group.entries.drops for group in self.groups}
         self._gaps = dict.fromkeys(filter(self._is_moving, self.groups), _MOVING)
 
     def _is_moving(self, group: Group) -> bool:
@@ -81,30 +83,51 @@ class KeylessCall:
                 self._gaps[group] = f"{min(lacking)} has some of them, and lacks this function"
         if self._own in self._gaps:
             raise UnavailableError(_describe(self._own, self._gaps[self._own]))
+        # Such a gap may last, so it must not keep a function from converting the other entries.
+        for group in self.groups if self._view is not None else ():
+            self._gaps.setdefault(group, group.find_gap())
 
     def _owners_without_function(self, group: Group) -> set[str]:
-        return {*group.owners().names}.difference(self._ownership.view.servers(self.name).names)
+        roles = self._ownership.view.roles
+        return {each for each in group.owners().names if not roles[each].serves(self.name)}
 
-    def on_removal(self, key: object) -> None:
-        self._removed.add(key)
+    def on_removal(self, key: object, value: object) -> None:
+        self._removed[key] = value
+
+    def undo_removals(self) -> None:
+        """Leaves out a key that has got an entry in another form, such as "7" for 7."""
+        entries = self._own.entries
+        removed = {
+            key: value
+            for key, value in self._removed.copy().items()
+            if not entries.has_key(entries.key_bytes(key) or b"")
+        }
+        self.on_additions(removed)
+        for key, value in removed.items():
+            entries.values.setdefault(key, value)
 
     def may_add(self, key: object) -> bool:
         """Whether the function may write this key, which its dict lacks."""
-        entries = self._own.entries
         try:
-            data = key_bytes(key)
+            has_had = self._has_had(key_bytes(key))
         except ArgumentError:
             return False
-        aliases = equal_keys(data)
-        if entries.has_key(data) or not self._removed.isdisjoint(aliases):
-            self._removed.difference_update(aliases)
-        elif entries.moves != self._moves_before[self._own]:
-            self._own.give_way(key)
-            self._failure = self._lost_change(key)
-        else:
-            return False
-        self._added[data] = key
-        return True
+        return has_had or self._own.entries.moves != self._moves_before[self._own]
+
+    def _has_had(self, data: bytes) -> bool:
+        was_removed = not self._removed.keys().isdisjoint(equal_keys(data))
+        return was_removed or self._own.entries.has_key(data)
+
+    def on_additions(self, keys: Iterable[object]) -> None:
+        for key in keys:
+            if (data := self._own.entries.key_bytes(key)) is None:
+                continue
+            if not self._has_had(data):
+                self._own.give_way(key)
+                self._failure = self._lost_change(key)
+            for alias in equal_keys(data):
+                self._removed.pop(alias, None)
+            self._added[data] = key
 
     def end(self) -> None:
         """Call this when the function has ended, in whatever way."""
@@ -126,7 +149,11 @@ class KeylessCall:
 
     def _gap_since(self, group: Group) -> str:
         """A store also reloads entries, which is no move. An equal view may follow another."""
-        has_new_owners = self._view is not None and self._ownership.view.active is not self._active
+        if self._view is None:
+            return ""
+        if group.entries.drops != self._drops_before[group]:
+            return "a call has dropped or borrowed one meanwhile. Call it again"
+        has_new_owners = self._ownership.view.active is not self._active
         has_moved = group.entries.moves != self._moves_before[group]
         return _MOVING if has_new_owners and has_moved else ""
 

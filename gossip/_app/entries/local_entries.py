@@ -110,6 +110,7 @@ class LocalEntries:
         globals: the variables through which the functions use the dict.
         refusal: why this version must read no entry, if it must not; see schemas.py.
         moves: grows whenever the app adds or removes an entry that is not deleted.
+        drops: grows when an entry is dropped after a failure, or loaded for another owner.
         received: how many entries have arrived.
         discarded: how many entries were lost.
     """
@@ -120,7 +121,7 @@ class LocalEntries:
         self._app, self.name, self.codec = app, name, codec
         self.values = values
         self.mapping: object = None
-        self.moves = 0
+        self.moves = self.drops = 0
         self.unread: dict[Any, Unread] = {}
         self.provisional: set[Any] = set()
         self.listeners: list[EntryListener] = []

@@ -73,7 +73,7 @@ class Entries(GuardedDict, MutableMapping[K, V]):
 
     def _require_write(self, key: object) -> None:
         if (guard := self._guard) is not None:
-            guard.require_write(key)
+            guard.require_write([key])
 
     def _require_removal(self, key: object) -> None:
         if (guard := self._guard) is not None:
@@ -111,10 +111,10 @@ class Entries(GuardedDict, MutableMapping[K, V]):
     @overload
     def update(self, other: Iterable[tuple[K, V]] = (), /, **more: V) -> None: ...
     def update(self, other: Any = (), /, **more: V) -> None:
-        """Changes no entry if one of the keys is refused."""
+        """Changes no entry if one of the keys is refused. With a `Counter`, it adds."""
         items: dict[Any, V] = dict(other, **more)
-        for key in items:
-            self._require_write(key)
+        if (guard := self._guard) is not None:
+            guard.require_write(items)
         self._local.update(items)
 
     def popitem(self) -> tuple[K, V]:
@@ -126,13 +126,15 @@ class Entries(GuardedDict, MutableMapping[K, V]):
         for key in [*self]:
             self.pop(key, None)
 
-    def __or__(self, other: Mapping[K, T]) -> dict[K, V | T]:
-        return {**self._all(), **other}
+    def __or__(self, other: dict[K, T]) -> dict[K, V | T]:
+        return self._all() | other
 
-    def __ror__(self, other: Mapping[K, T]) -> dict[K, V | T]:
-        return {**other, **self._all()}
+    def __ror__(self, other: dict[K, T]) -> dict[K, V | T]:
+        return other | self._all()
 
     def __ior__(self, other: Mapping[K, V]) -> Self:  # type: ignore[misc]  # as that of a dict
+        if isinstance(self._local, Counter):  # it would change other keys, too
+            raise TypeError("Entries with a Counter have no |=: assign to the key instead")
         self.update(other)
         return self
 

@@ -38,6 +38,14 @@ cdef class GuardedDict:
         self._require_write(key)
         return 0
 
+    cdef inline int require_removal(self, key) except -1:
+        cdef Run run = executing_call()
+        if not self.is_own(run, key):
+            self._require_removal(key)
+        elif (value := self._local.get(key, NO_DEFAULT)) is not NO_DEFAULT:
+            run.served.taken[run.key] = key, value
+        return 0
+
     def __getitem__(self, key):
         if self.adds_missing and key not in self._local:
             self.require_write(key)
@@ -50,8 +58,7 @@ cdef class GuardedDict:
         self._local[key] = value
 
     def __delitem__(self, key):
-        if not self.is_own(executing_call(), key):
-            self._require_removal(key)
+        self.require_removal(key)
         del self._local[key]
 
     def __contains__(self, key):
@@ -67,8 +74,7 @@ cdef class GuardedDict:
         return self._local.setdefault(key, default)
 
     def pop(self, key, default=NO_DEFAULT, /):
-        if not self.is_own(executing_call(), key):
-            self._require_removal(key)
+        self.require_removal(key)
         return self._local.pop(key) if default is NO_DEFAULT else self._local.pop(key, default)
 
 

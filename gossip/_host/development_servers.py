@@ -16,7 +16,7 @@ from gossip._host.hooks import Serve, Service, expect_no_successor, is_main_thre
 
 def import_servers() -> None:
     """A command or a script may import its server only after the application."""
-    if sys.modules.keys().isdisjoint(("gunicorn.config", "uwsgi", "uvicorn.server")):
+    if sys.modules.keys().isdisjoint(("gunicorn.config", "uwsgi", "uvicorn")):
         with suppress(ImportError):
             importlib.import_module("werkzeug.serving")
     if "django" in sys.modules:

@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import os
-import signal
 import sys
 from contextlib import suppress
 from typing import Any
 
-from gossip._host import gunicorn_master, interpreter_exit
+from gossip._host import gunicorn_master, interpreter_exit, main_thread
 
 _POLL_SECONDS = 0.05
 _READY_SECONDS = 0.5  # the master asks every 0.1 s whether a worker has started, and never confirms
@@ -35,10 +34,7 @@ def keep_master_if_start_fails() -> None:
 
 def _starting_server() -> Any:
     """uvicorn's server, if this is a later worker and that server has not started yet."""
-    server: Any = getattr(signal.getsignal(signal.SIGTERM), "__self__", None)
-    if not any(each.__module__ == "uvicorn.server" for each in type(server).__mro__):
-        return None
-    if server.started:
+    if (server := main_thread.uvicorn_server()) is None or server.started:
         return None
     if gunicorn_master.current_worker() is not None:
         return server if gunicorn_master.has_replaced_workers() else None

@@ -21,7 +21,7 @@ from gossip._io.patching import may_patch
 _WATCHERS: dict[str, Callable[[Any, Serve], None]] = {
     "gunicorn.config": gunicorn.watch_start,
     "uwsgi": uwsgi.watch_start,
-    "uvicorn.server": uvicorn.watch_start,
+    "uvicorn": uvicorn.watch_start,
     "daphne.server": daphne.watch_start,
     "django.core.servers.basehttp": development_servers.watch_django,
     "werkzeug.serving": development_servers.watch_werkzeug,

@@ -15,14 +15,20 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.slow, pytest.mark.sockets(runs=1)]
 
 PROGRAM = """
-import os, pathlib
+import os, pathlib, signal
 import fastapi, gossip, gossip._store.limits
 from gossip.contrib.fastapi import lifespan
 
 gossip._store.limits.STORE_OPEN_SECONDS = 1
 if pathlib.Path("store").exists():
     os.environ["GOSSIP_STORE"] = pathlib.Path("store").read_text()
-app = fastapi.FastAPI(lifespan=lifespan(gossip.Node))
+
+def start(app):
+    previous = signal.getsignal(signal.SIGTERM)
+    signal.signal(signal.SIGTERM, lambda *arguments: previous(*arguments))
+    return lifespan(gossip.Node)(app)
+
+app = fastapi.FastAPI(lifespan=start)
 """
 SERVERS = {
     "uvicorn": "uvicorn --uds http --workers 2 --timeout-worker-healthcheck 20",

@@ -63,6 +63,21 @@ def app(environment, respond):
         respond("200 OK", [])
     return []
 """,
+    "after_server": """
+import asyncio, uvicorn
+
+async def main():
+    server = uvicorn.Server(uvicorn.Config(lambda scope: None, port=0, lifespan="off", ws="none"))
+    serving = asyncio.create_task(server.serve())
+    while not server.started:
+        await asyncio.sleep(0.01)
+    server.should_exit = True
+    await serving
+    async with gossip.Node():
+        pass
+
+asyncio.run(main())
+""",
     "script": """
 import signal
 signal.signal(signal.SIGTERM, lambda *_: None)
@@ -187,3 +202,10 @@ async def test_sigterm_ends_the_wait_although_the_programs_handler_does_nothing(
         program.terminate()
         assert program.wait(20) == 1
         assert "StartStoppedError" in program.log()
+
+
+@pytest.mark.slow
+async def test_a_server_that_has_ended_does_not_end_the_wait_of_a_later_node(tmp_path):
+    async with waiting(tmp_path, "after_server", workers=1) as program:
+        (tmp_path / "dns").touch()
+        assert program.wait(20) == 0, program.log()

@@ -63,6 +63,7 @@ def test_only_one_worker_with_max_requests_is_recycled(monkeypatch, server, work
     else:
         config = SimpleNamespace(workers=workers, max_requests=requests)
         worker = SimpleNamespace(cfg=config, pid=os.getpid())
-        monkeypatch.setitem(sys.modules, "gunicorn.workers.base", SimpleNamespace())
+        module = SimpleNamespace(Worker=SimpleNamespace)
+        monkeypatch.setitem(sys.modules, "gunicorn.workers.base", module)
         monkeypatch.setattr(gunicorn_master, "hooked_worker", worker)
     assert siblings.recycles_only_worker() == ((workers, requests) == (1, 100))

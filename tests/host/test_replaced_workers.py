@@ -84,7 +84,7 @@ app = fastapi.FastAPI(lifespan=start)
 async def view(page: str) -> int:
     return await count.at_owner(page)
 """
-UVICORN = "uvicorn --fd FD --workers 2 --timeout-worker-healthcheck 60"
+UVICORN = "uvicorn --fd FD --workers 2 --timeout-worker-healthcheck 20"
 STARTED = "Application startup complete"
 PAGES = 20
 

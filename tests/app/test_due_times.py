@@ -23,37 +23,36 @@ async def start_reminders(world, store=""):
         worker.settings = {"store": store}
         worker.sent = {}
         worker.is_down = True
-        reminders = {}
-        options = {"handover": reminders, "handover_type": dict[str, list[datetime | date | float]]}
+        reminders = gossip.Entries[str, list[datetime | date | float]]()
 
-        @app.function(**options, serial=True)
+        @app.function(handover=reminders, serial=True)
         async def plan(key: str, at: datetime | date | float) -> None:
             reminders[key] = [at]
 
-        @app.function(**options, serial=True)
+        @app.function(handover=reminders, serial=True)
         def plan_in_thread(key: str, at: date) -> None:
             reminders[key] = [at]
 
-        @app.function(**options, serial=True)
+        @app.function(handover=reminders, serial=True)
         async def plan_in_steps(key: str, at: float) -> None:
             reminders[key] = []
             await asyncio.sleep(5)
             reminders[key].append(at)
 
-        @app.function(**options, serial=False)
+        @app.function(handover=reminders, serial=False)
         async def plan_without_turn(key: str, at: date) -> None:
             reminders[key] = [at]
 
-        @app.function(**options, serial=True)
+        @app.function(handover=reminders, serial=True)
         async def cancel(key: str) -> None:
             del reminders[key]
 
-        @app.function(**options, serial=False)
+        @app.function(handover=reminders, serial=False)
         async def show(key: str, after: float = 0) -> int:
             await asyncio.sleep(after)
             return len(reminders[key])
 
-        @app.function(**options, serial=True, concurrency=2, due=lambda times: times[0])
+        @app.function(handover=reminders, serial=True, concurrency=2, due=lambda times: times[0])
         async def remind(key: str) -> None:
             if key.startswith("failing") and worker.is_down:
                 await asyncio.sleep(4)
@@ -61,9 +60,9 @@ async def start_reminders(world, store=""):
             worker.sent[key] = time.time()
             del reminders[key]
 
-        others = {}
+        others = gossip.Entries[str, int]()
 
-        @app.function(handover=others, handover_type=dict[str, int])
+        @app.function(handover=others)
         async def count(key: str) -> None:
             others[key] = 1
 

@@ -16,9 +16,9 @@ def declare(app, worker, field="points"):
     worker.settings = {"store": URL}
     worker.logins = app.limit("logins", 5, per=3600)
     kind = make_dataclass("Account", [(field, int, 0)])
-    accounts = {}
+    accounts = gossip.Entries[str, kind]()
 
-    @app.function(handover=accounts, handover_type=dict[str, kind])
+    @app.function(handover=accounts)
     async def create(user: str) -> None:
         accounts[user] = kind(1)
 

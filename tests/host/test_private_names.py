@@ -35,12 +35,15 @@ def wrap_handler(number):
 """
 
 ASGI = """
+is_imported_by_worker = web_servers.is_in_worker()
+
 def look():
     return {
         "requests": main_thread.uvicorn_server().server_state.total_requests,
         "master": gunicorn_master.process_id() or master.uvicorn_master(),
         "is later": later_worker._starting_server() is not None,
         "may be killed": later_worker.may_be_killed(),
+        "is imported by worker": is_imported_by_worker,
         "is in lifespan": web_servers.uvicorn.LIFESPAN_MODULE in web_servers._callers(),
     }
 
@@ -106,6 +109,7 @@ def test_a_worker_of_uvicorn_finds_its_server_behind_another_handler(tmp_path, c
             "master": server.pid,
             "is later": False,
             "may be killed": False,
+            "is imported by worker": True,
             "is in lifespan": True,
         }
         assert [server.seen(), server.seen()] == [first, first]

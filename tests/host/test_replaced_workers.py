@@ -31,7 +31,7 @@ FLASK = """
 import flask, gossip.blocking, gossip.contrib.flask
 
 site = gossip.blocking.App("site")
-views: dict[str, int] = {}
+views = gossip.Entries[str, int]()
 
 @site.function(handover=views, serial=None if os.path.exists("mistake") else True)
 def count(page: str) -> int:
@@ -63,7 +63,7 @@ while os.path.exists("slow import"):
     time.sleep(0.2)
 
 site = gossip.App("site")
-views: dict[str, int] = {}
+views = gossip.Entries[str, int]()
 
 @site.function(handover=views)
 async def count(page: str) -> int:

@@ -2,17 +2,14 @@
 
 import asyncio
 import errno
-import os
 import pwd
 import socket
-import subprocess
 
 import pytest
 
 import gossip
 from gossip._link.frames import MARK
 from gossip._runtime.drivers.streams import Streams
-from tests.support.manual import block
 from tests.support.nodes import next_of, node, own_loopback, serf_node
 from tests.support.users import (
     NAMELESS,
@@ -81,6 +78,21 @@ async def test_a_system_without_the_lookup_still_forms_a_pool():
             assert len(b.alive()) == 2
 
 
+async def test_a_node_without_a_key_does_not_start_where_netlink_is_forbidden():
+    with (
+        lookups_failing(errno.EAFNOSUPPORT),
+        pytest.raises(gossip.ConfigError, match=r"AF_NETLINK.*GOSSIP_KEY_FILE"),
+    ):
+        await node("a").start()
+
+
+@pytest.mark.parametrize("settings", [{"plaintext": True}, {"key": bytes(32)}])
+async def test_a_key_or_plaintext_needs_no_netlink(settings):
+    with lookups_failing(errno.EAFNOSUPPORT):
+        async with node("a", **settings) as a, node("b", a, **settings) as b:
+            assert len(b.alive()) == 2
+
+
 async def test_a_join_sends_nothing_to_another_users_port():
     with listener_of(NOBODY) as listener:
         async with node("a") as a:
@@ -126,19 +138,3 @@ async def test_a_peer_that_has_closed_may_leave_a_message_but_make_no_call(monke
             own.sendall(MARK)
             assert await all_that_arrives(own) == b""
         assert len(handed_over) == 1
-
-
-@pytest.mark.sockets(runs=1)
-async def test_the_command_of_the_upgrade_shows_the_user_of_a_node():
-    command = block("docs/upgrading.md", "ss -Hulpn")
-    with give(socket.socket(type=socket.SOCK_DGRAM), NOBODY) as other:  # not the process's user
-        other.bind(("127.0.0.1", 0))
-        async with node("a") as a:
-            shown = await asyncio.to_thread(subprocess.check_output, command, shell=True, text=True)
-            own, others = (
-                next(line for line in shown.splitlines() if f"{host}:{port} " in line)
-                for host, port in (a.address, other.getsockname())
-            )
-    assert f"pid={os.getpid()}," in own
-    assert "uid:" not in own
-    assert f"uid:{NOBODY} " in others

@@ -11,7 +11,7 @@ import gossip
 import gossip.sim
 from gossip._app.ownership.view import Servers
 from gossip._store.model import model_at
-from tests.app.counters import KEYS, SPACE, URL, restart
+from tests.app.counters import KEYS, URL, restart
 from tests.app.pool import Pool, on
 
 once = gossip.sim.test(seeds=1)
@@ -141,7 +141,8 @@ async def test_a_total_works_again_when_the_row_that_cannot_be_read_is_deleted(w
     [new] = await pool.add(1, partial(site, store=URL, values=list[int]))
     await pool.stop(old)
     assert "cannot read 40 of them" in str(await on(new, new.size.at_all()))
-    model_at(URL).spaces[SPACE].clear()
+    [space] = filter(lambda name: "entries/test/" in name, model_at(URL).spaces)
+    model_at(URL).spaces[space].clear()
     assert await on(new, new.size.at_all()) == {new.name: 0}
 
 

@@ -196,17 +196,20 @@ async def test_a_restore_holds_few_values_in_memory_at_a_time():
 
 
 @pytest.mark.parametrize("error", [gossip.TimeoutExpired, gossip.RequestError])
-async def test_a_restore_goes_on_if_a_part_reaches_no_member_yet(monkeypatch, error):
+@pytest.mark.parametrize("lasts", [False, True])
+async def test_a_restore_that_reaches_no_member_goes_on_and_warns_if_that_lasts(
+    monkeypatch, caplog, error, lasts
+):
     async def spread(self, *, timeout=None):
-        if timeout == restore.SPREAD_SECONDS:
-            failures.append(timeout)
-            raise error("no member has confirmed it")
+        if lasts or restore.UNFINISHED in self:
+            raise error("nobody answers")
 
-    failures = []
     async with server("a") as a:
         monkeypatch.setattr(type(a.services.node.state.shared), "spread", spread)
-        assert (await ask(a.address, "snapshot", snapshot(*OLD))).status == 200
-    assert failures
+        reply = await ask(a.address, "snapshot", snapshot(*OLD))
+        assert (reply.status, "kv/mine" in records(a)) == (200, True)
+    assert ("nobody answers" in reply.headers.get("x-gossip-warnings", "")) == lasts
+    assert ("nobody answers" in caplog.text) == lasts
 
 
 async def test_an_interrupted_restore_says_so_and_can_be_repeated(monkeypatch, caplog):

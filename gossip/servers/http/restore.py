@@ -46,11 +46,13 @@ class Restore:
 
     Attributes:
         keys: the number of keys in the snapshot, after `check`.
+        unconfirmed: after `write`, why other members may lack its records; or "".
     """
 
     def __init__(self, pool: HandlerContext, data: bytes) -> None:
         self._context, self._data = pool, data
         self.keys = 0
+        self.unconfirmed = ""
         self._intentions: dict[str, bytes] = {}
         self._external: dict[str, bytes] = {}
         self._obsolete: list[str] = []  # keys of records that the snapshot lacks
@@ -238,9 +240,13 @@ class Restore:
                 del self._context.shared[key]
 
     async def _spread(self) -> None:
+        """A failure must not interrupt the restore. Each call also covers the earlier records."""
         await asyncio.sleep(0)
-        with suppress(gossip.TimeoutExpired, gossip.RequestError):  # members fetch them later
+        self.unconfirmed = ""
+        try:
             await self._context.shared.spread(timeout=SPREAD_SECONDS)
+        except (gossip.TimeoutExpired, gossip.RequestError) as error:
+            self.unconfirmed = str(error)
 
 
 def _record_value(row: Row) -> bytes:

@@ -149,11 +149,23 @@ async def test_django_and_flask_wait_only_with_the_setting_for_state(world, sett
     await runner.close()
 
 
-@pytest.mark.sockets(runs=1)
-async def test_neither_a_waiting_worker_nor_an_agent_of_the_machine_is_the_pool(gossip_isolated):
-    def failing_seeds():
-        raise OSError
+def failing_seeds():
+    raise OSError
 
+
+@both_nodes
+@pytest.mark.sockets(runs=1)
+async def test_a_users_test_does_not_wait_for_the_seeds_in_the_program(gossip_isolated, make):
+    api = FastAPI()
+    async with asyncio.timeout(20), lifespan(make(seeds=[failing_seeds], state=True))(api):
+        assert not api.state.gossip.joined
+
+
+@pytest.mark.sockets(runs=1)
+async def test_neither_a_waiting_worker_nor_an_agent_of_the_machine_is_the_pool(
+    gossip_isolated, monkeypatch
+):
+    monkeypatch.delenv("_GOSSIP_ISOLATED")
     async with AsyncExitStack() as stack:
 
         def serve(name, **settings):

@@ -52,6 +52,7 @@ def app(environment, respond):
 """,
     "flags": """
 del os.environ["GOSSIP_SEED_WAIT"]
+os.environ.pop("_GOSSIP_ISOLATED", None)
 node = gossip.ProcessNode(state=True, seeds=["pool.example"])
 def app(environment, respond):
     respond("200 OK", [])

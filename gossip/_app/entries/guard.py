@@ -19,16 +19,15 @@ from __future__ import annotations
 import reprlib
 from collections.abc import Iterable
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, NoReturn
+from typing import Any, NoReturn
 
+from gossip._app.entries.group import Group
+from gossip._app.entries.keyless_call import KeylessCall
+from gossip._app.entries.mapping import Entries
 from gossip._app.functions import nesting
 from gossip._app.ownership.view import key_bytes
 from gossip._native.calls import Run
 from gossip.errors import ArgumentError, StateError
-
-if TYPE_CHECKING:
-    from gossip._app.entries.group import Group
-    from gossip._app.entries.keyless_call import KeylessCall
 
 _MISSING = object()
 _last_removal: ContextVar[tuple[Group, bytes, object] | None] = ContextVar("removal", default=None)
@@ -36,11 +35,17 @@ _last_removal: ContextVar[tuple[Group, bytes, object] | None] = ContextVar("remo
 
 
 class Guard:
-    """For one `Group`. Any thread may call its methods, which raise StateError. `GuardedDict`
-    admits the usual uses without them."""
+    """Guards the mapping of one `Group` until `close`. Any thread may call the methods `require_`,
+    which raise StateError. `GuardedDict` admits the usual uses without them."""
 
-    def __init__(self, group: Group) -> None:
+    def __init__(self, group: Group, mapping: Entries[Any, Any]) -> None:
         self._group = group
+        self._mapping = mapping
+        mapping._guard = self
+
+    def close(self) -> None:
+        if self._mapping._guard is self:  # in a simulation, a later run may have the mapping
+            self._mapping._guard = None
 
     def require_read(self, key: object) -> None:
         self._require_key(key, changes=False)
@@ -99,7 +104,7 @@ class Guard:
                 )
         elif run.key is None:
             return self._open(run, changes=changes)
-        elif run.served.mapping is not self._group.entries.mapping:
+        elif run.served.mapping is not self._mapping:
             self._refuse_undeclared(run, f"use the entry {reprlib.repr(key)}")
         elif _encoded(key) != run.key:
             self._refuse(
@@ -127,7 +132,7 @@ class Guard:
         if changes and run.served.group is not self._group:
             self._refuse_undeclared(run, "change the entries")
         call.used.add(self._group)
-        run.open(self._group.entries.mapping)
+        run.open(self._mapping)
         return call
 
     def _refuse_undeclared(self, run: Run, what: str) -> NoReturn:

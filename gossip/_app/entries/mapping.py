@@ -13,18 +13,25 @@ from collections.abc import (
     MutableMapping,
     ValuesView,
 )
-from typing import TYPE_CHECKING, Any, Self, TypeVar, final, overload
+from typing import TYPE_CHECKING, Any, Protocol, Self, TypeVar, final, overload
 
 from gossip._native.calls import GuardedDict
 
 if TYPE_CHECKING:
     from _typeshed import SupportsKeysAndGetItem
 
-    from gossip._app.entries.guard import Guard
-
 K = TypeVar("K")
 V = TypeVar("V")
 T = TypeVar("T")
+
+
+class _Guard(Protocol):
+    """See guard.py."""
+
+    def require_read(self, key: object) -> None: ...
+    def require_write(self, keys: Iterable[object]) -> None: ...
+    def require_removal(self, key: object) -> None: ...
+    def require_all(self) -> None: ...
 
 
 @final
@@ -53,7 +60,7 @@ class Entries(GuardedDict, MutableMapping[K, V]):
     def __init__(self, initial: Mapping[K, V] | Iterable[tuple[K, V]] = (), /) -> None:
         local = copy.copy(initial) if isinstance(initial, dict) else dict(initial)
         super().__init__(local, hasattr(local, "__missing__") and not isinstance(local, Counter))
-        self._guard: Guard | None = None  # while an app runs
+        self._guard: _Guard | None = None  # while an app runs
         self._types: object = None  # as `tuple[K, V]`, once their names are resolved
 
     @property

@@ -62,7 +62,7 @@ def received(monkeypatch):
 
 
 def with_function(app, worker):
-    views = gossip.Entries[str, int]()
+    views = gossip.Entries[int, int]()
     worker.views = views.local
 
     @app.function(handover=views)

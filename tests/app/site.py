@@ -95,7 +95,7 @@ class Site:
 
     def _declare_functions(self, app, worker, version):
         for group in VERSIONS[version]:
-            rooms = gossip.Entries[str, int]()
+            rooms = gossip.Entries[str | int, int]()
             if "bump" in group:
                 worker.rooms = rooms.local
             for name in group:

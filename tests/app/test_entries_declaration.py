@@ -99,7 +99,6 @@ VIEWS = "views = gossip.Entries[str, int]"
         ("views: Counter[str] = Counter()", f"{VIEWS}(Counter())"),
         ("views = dict[str, int]()", f"{VIEWS}()"),
         ("views: dict[int, dict[str, int]] = {}", "views = gossip.Entries[int, dict[str, int]]()"),
-        ("views = {}", "views = gossip.Entries[Any, Any]()"),
         ("views: gossip.Entries[str, int] = gossip.Entries()", f"{VIEWS}()"),
         ("views: gossip.Entries[str, int] = gossip.Entries({'a': 1})", f"{VIEWS}({{'a': 1}})"),
     ],
@@ -128,15 +127,43 @@ def test_a_declaration_without_types_is_refused_with_the_line_that_works(load, o
             "",
             f"with `self.{VIEWS}()`",
         ),
-        ("", "{}", "", f"Write `{VIEWS}()`, with your name and types"),
         (f"{VIEWS}()", "views, handover_type=dict", "", "remove `handover_type=` from count"),
     ],
-    ids=["another module", "handover_type", "attribute", "no variable", "a left-over option"],
+    ids=["another module", "handover_type", "attribute", "a left-over option"],
 )
 def test_the_refusal_finds_the_line_wherever_it_is(load, above, options, state, advice):
     with pytest.raises(gossip.ArgumentError) as caught:
         load(HEAD + above + COUNT.format(options), state)
     assert str(caught.value).endswith(advice)
+
+
+@pytest.mark.parametrize(
+    ("above", "handover"),
+    [
+        ("", "{}"),
+        ("views = {}", "views"),
+        ("Views = dict[str, int]\nviews: Views = {}", "views"),
+        ("views: 'dict[str, int]' = {}", "views"),
+        ("views: dict[str, int]\nviews = {}", "views"),
+        ("class Site:\n    views: dict[str, int] = {}", "Site.views"),
+        ("def one(): views: dict[int, int] = {}\nviews: dict[str, int] = {}", "views"),
+    ],
+)
+def test_the_refusal_shows_only_an_example_if_the_line_could_be_wrong(load, above, handover):
+    with pytest.raises(gossip.WrongTypeError, match=r"not a plain dict\. Write it as in `views = "):
+        load(HEAD + above + COUNT.format(handover))
+
+
+def test_the_new_line_may_name_a_class_that_is_defined_below_it(load):
+    def source(line):
+        head = f"from __future__ import annotations\n{HEAD}"
+        return f"{head}{line}\nclass Room(NamedTuple): size: int{COUNT.format('views')}"
+
+    new = "views = gossip.Entries[str, 'list[Room]']()"
+    with pytest.raises(gossip.WrongTypeError) as caught:
+        load(source("views: dict[str, list[Room]] = {}"))
+    assert str(caught.value).endswith(f"with `{new}`")
+    load(source(new))
 
 
 @pytest.mark.parametrize("kind", [gossip.App, gossip.blocking.App])
@@ -165,7 +192,7 @@ def test_in_a_reload_of_gunicorn_no_refusal_ends_the_import(monkeypatch, kind, o
 def test_a_function_of_another_module_needs_no_import_of_the_types(load):
     state = HEAD + "views = gossip.Entries[str, 'Room']()\nclass Room(NamedTuple): size: int"
     main = "from site_state import app, views" + COUNT.format("views").replace("count", "other")
-    module = load(main, state + COUNT.format("views"))
+    module = load(main, state)
     room = sys.modules["site_state"].Room
     assert module.other._spec.entry_codec.annotation == tuple[str, room]
 

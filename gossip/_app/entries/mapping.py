@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import sys
 from collections import Counter
 from collections.abc import (
     ItemsView,
@@ -53,7 +54,7 @@ class Entries(GuardedDict, MutableMapping[K, V]):
 
     # This is no subclass of dict, because compiled libraries read those without their methods.
     # Without slots, FastAPI would answer a refused `return views` with the attributes.
-    __slots__ = ("__orig_class__", "_guard", "_types")
+    __slots__ = ("__orig_class__", "_guard", "_namespace")
 
     _local: dict[K, V]
 
@@ -61,7 +62,7 @@ class Entries(GuardedDict, MutableMapping[K, V]):
         local = copy.copy(initial) if isinstance(initial, dict) else dict(initial)
         super().__init__(local, hasattr(local, "__missing__") and not isinstance(local, Counter))
         self._guard: _Guard | None = None  # while an app runs
-        self._types: object = None  # as `tuple[K, V]`, once their names are resolved
+        self._namespace = sys._getframe(1).f_globals  # for types that are given as strings
 
     @property
     def local(self) -> dict[K, V]:
@@ -111,7 +112,7 @@ class Entries(GuardedDict, MutableMapping[K, V]):
 
     def copy(self) -> dict[K, V]:
         """Returns this worker's part as a dict, such as for the result of a call by `at_all`."""
-        return dict(self._all())
+        return self._all().copy()
 
     @overload
     def update(self, other: SupportsKeysAndGetItem[K, V], /, **more: V) -> None: ...

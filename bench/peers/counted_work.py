@@ -16,6 +16,7 @@ from typing import Any
 
 import gossip
 from bench.peers.counted_values import round_trip
+from tests.support.both_releases import entries_of
 
 HOUR = 3600
 PATIENCE = 60  # seconds, for a busy machine
@@ -53,9 +54,9 @@ def declare_echo(app: gossip.App) -> Call:
 
 
 def declare_counter(app: gossip.App) -> Call:
-    views: dict[str, int] = {}
+    views, handover = entries_of(str, int)
 
-    @app.function(handover=views, handover_type=dict[str, int], timeout=PATIENCE)
+    @app.function(timeout=PATIENCE, **handover)
     async def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]
@@ -84,10 +85,11 @@ async def stored_call() -> AsyncIterator[Call]:
 async def due_call() -> AsyncIterator[Call]:
     """A call in the owner makes its entry due, beside 1,000 that wait."""
     app, ended = gossip.App("site"), asyncio.Event()
-    holds = {str(number): time.time() + HOUR for number in range(1000)}
-    function = partial(app.function, handover=holds, serial=True, timeout=PATIENCE)
+    waiting = {str(number): time.time() + HOUR for number in range(1000)}
+    holds, handover = entries_of(str, float, waiting)
+    function = partial(app.function, serial=True, timeout=PATIENCE, **handover)
 
-    @function(handover_type=dict[str, float])
+    @function()
     async def hold(seat: str) -> None:
         holds[seat] = 1.0
 

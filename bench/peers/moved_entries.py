@@ -11,20 +11,21 @@ import time
 from contextlib import AsyncExitStack
 
 import gossip
+from tests.support.both_releases import entries_of, local
 
 ENTRIES = 100_000
 
 
 async def start(stack: AsyncExitStack, node: gossip.Node) -> dict[str, int]:
     app = gossip.App("site")
-    views: dict[str, int] = {}
+    views, handover = entries_of(str, int)
 
-    @app.function(handover=views, handover_type=dict[str, int])
+    @app.function(**handover)
     async def count(page: str) -> int:
         return views[page]
 
     await stack.enter_async_context(app.run(node))
-    return views
+    return local(views)
 
 
 async def seconds_of_handover(entries: int) -> float:

@@ -7,12 +7,13 @@ import json
 import sys
 
 import gossip
+from tests.support.both_releases import entries_of
 
 app = gossip.App("bench")
-counts: dict[int, int] = {}
+counts, handover = entries_of(int, int)
 
 
-@app.function(handover=counts, serial=True)
+@app.function(serial=True, **handover)
 async def add(key: int) -> int:
     count = counts.get(key, 0)
     await asyncio.sleep(0)

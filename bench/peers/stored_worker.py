@@ -22,6 +22,7 @@ import uvloop
 
 import gossip
 from bench.support import memory
+from tests.support.both_releases import entries_of, local
 
 PAGES = 200
 Call = Callable[[str], Awaitable[int]]
@@ -29,14 +30,14 @@ Call = Callable[[str], Awaitable[int]]
 
 def counter() -> tuple[gossip.App, Call, dict[str, int]]:
     app = gossip.App("site")
-    views: dict[str, int] = {}
+    views, handover = entries_of(str, int)
 
-    @app.function(handover=views, handover_type=dict[str, int])
+    @app.function(**handover)
     async def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]
 
-    return app, count.at_owner, views
+    return app, count.at_owner, local(views)
 
 
 async def main(pools: dict[str, Any]) -> None:

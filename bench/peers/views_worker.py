@@ -20,11 +20,12 @@ import uvicorn
 import uvloop
 
 import gossip
+from tests.support.both_releases import entries_of
 
 KEY = hashlib.sha256(b"bench").digest()
 
 site = gossip.App("site")
-views: dict[str, int] = {}
+views, handover = entries_of(str, int)
 
 
 async def count_here(page: str) -> int:
@@ -32,7 +33,7 @@ async def count_here(page: str) -> int:
     return views[page]
 
 
-count = site.function(handover=views)(count_here)
+count = site.function(**handover)(count_here)
 
 
 async def serve(descriptor: str, *seeds: str) -> None:

@@ -30,6 +30,7 @@ from typing import Any, NamedTuple
 
 import gossip
 from bench.support import children
+from tests.support.both_releases import entries_of, local
 
 WAITING, BURST, SAMPLES, DAY = 100_000, 10_000, 1000, 86400.0
 SECONDS_MAX = 900
@@ -48,13 +49,13 @@ class Timers(NamedTuple):
 @asynccontextmanager
 async def ours(store: str) -> AsyncIterator[Timers]:
     app = gossip.App("bench")
-    holds: dict[str, float] = {}
+    holds, handover = entries_of(str, float)
 
-    @app.function(handover=holds, handover_type=dict[str, float], serial=True, timeout=SECONDS_MAX)
+    @app.function(serial=True, timeout=SECONDS_MAX, **handover)
     async def hold(seat: str, until: float) -> None:
         holds[seat] = until
 
-    @app.function(handover=holds, serial=True, due=lambda until: until)
+    @app.function(serial=True, due=lambda until: until, **handover)
     async def release(seat: str) -> None:
         del holds[seat]
         ended[seat] = time.time()
@@ -69,7 +70,9 @@ async def ours(store: str) -> AsyncIterator[Timers]:
         await asyncio.gather(*(client() for _ in range(100)))
 
     def is_idle() -> bool:
-        return bool(node.stats().apps["bench"]["function"]["release"]["due_entries"] == len(holds))
+        return bool(
+            node.stats().apps["bench"]["function"]["release"]["due_entries"] == len(local(holds))
+        )
 
     async with gossip.Node(bind="127.0.0.1:0", store=store) as node, app.run(node):
         yield Timers(add, is_idle)

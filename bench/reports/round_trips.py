@@ -21,6 +21,7 @@ import gossip
 import gossip.sim
 from bench.support import manual
 from tests.app.pool import Pool, on
+from tests.support.both_releases import entries_of, local
 
 RTT = 0.03
 SAMPLES = 21
@@ -37,13 +38,13 @@ OPERATIONS = {
 
 
 def declare(app: gossip.App, worker: Any) -> None:
-    views: dict[int, int] = {}
+    views, handover = entries_of(int, int)
 
     @app.function()
     async def greet() -> None:
         pass
 
-    @app.function(handover=views, handover_type=dict[int, int])
+    @app.function(**handover)
     async def count(page: int) -> None:
         views[page] = views.get(page, 0) + 1
 
@@ -52,7 +53,7 @@ def declare(app: gossip.App, worker: Any) -> None:
         return item
 
     worker.settings = {"store": "site"}
-    worker.views = views
+    worker.views = local(views)
     worker.greet = greet
     worker.count = count
     worker.price = price

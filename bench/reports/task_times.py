@@ -21,6 +21,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import uvloop
 
 import gossip
+from tests.support.both_releases import entries_of, local
 
 WORKERS, KEYS, MANY_KEYS = 6, 300, 10_000
 SECONDS_MAX = 120
@@ -31,11 +32,11 @@ def fleet(
 ) -> tuple[gossip.App, gossip.Function[[], None]]:
     """The forms are `few`, `list` and `dict`. The function fills the dict."""
     app = gossip.App("bench")
-    entries: dict[int, int] = {}
+    entries, handover = entries_of(int, int)
 
-    @app.function(handover=entries, handover_type=dict[int, int])
+    @app.function(**handover)
     async def fill() -> None:
-        entries.update(dict.fromkeys(range(MANY_KEYS), 0))
+        local(entries).update(dict.fromkeys(range(MANY_KEYS), 0))
 
     @app.task(keys={"few": range(KEYS), "list": range(MANY_KEYS), "dict": entries}[form])
     async def poll(key: int) -> None:

@@ -9,9 +9,11 @@ import gossip.blocking
 
 
 def test_a_thread_of_a_blocking_app_causes_a_gap(tmp_path):
-    app, history, gap = gossip.blocking.App("test"), {}, threading.Event()
+    app = gossip.blocking.App("test")
+    history = gossip.Entries[str, int]()
+    gap = threading.Event()
 
-    @app.function(handover=history, handover_type=dict[str, int], serial=True)
+    @app.function(handover=history, serial=True)
     def say(room: str) -> None:
         history[room] = "cannot be saved"
         node.topic(room).publish(b"line")

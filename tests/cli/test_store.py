@@ -83,7 +83,8 @@ def test_delete_touches_only_the_named_rows(folder):
 async def test_a_running_worker_stops_serving_a_deleted_row(tmp_path, monkeypatch, first):
     monkeypatch.setattr("gossip._app.limits.CACHED_ROW_SECONDS", 0)
     monkeypatch.setattr("gossip._app.limits.RECHECK_SECONDS", SECONDS_MAX)
-    app, views = gossip.App("site"), {}
+    app = gossip.App("site")
+    views = gossip.Entries[str, int]()
 
     @app.function(handover=views)
     async def count(user: str) -> int:

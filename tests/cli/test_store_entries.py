@@ -66,9 +66,10 @@ NOTES = [
 
 
 def test_entries_that_an_app_has_saved_are_decoded(tmp_path):
-    app, orders = gossip.App("shop"), {}
+    app = gossip.App("shop")
+    orders = gossip.Entries[int, Order]()
 
-    @app.function(handover=orders, handover_type=dict[int, Order])
+    @app.function(handover=orders)
     async def order(number: int) -> None:
         notes = [value for value, _ in NOTES]
         orders[number] = Order(date(2026, 1, 2), Refund(5), deque([1], maxlen=3), notes)

@@ -38,7 +38,8 @@ def frozen(freeze):
 
 def declare(site):
     """Returns a function that uses a function, a cache and a limit, and checks their results."""
-    views, takes = {}, site.limit("takes", 100, per=3600, timeout=SECONDS_MAX)
+    views = gossip.Entries[str, int]()
+    takes = site.limit("takes", 100, per=3600, timeout=SECONDS_MAX)
 
     @site.function(handover=views, timeout=SECONDS_MAX, serial=False)
     async def count(page: str) -> int:

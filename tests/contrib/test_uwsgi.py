@@ -24,7 +24,8 @@ import os, pathlib, time
 import gossip.blocking, gossip._app.limits
 
 gossip._app.limits.SUCCESSOR_SECONDS = 3600  # so a wait ends with a warning
-site, views = gossip.blocking.App("site"), {}
+site = gossip.blocking.App("site")
+views = gossip.Entries[str, int]()
 
 @site.function(handover=views, timeout=100, serial=False)
 def count(page: str) -> int:
@@ -81,7 +82,8 @@ async def test_a_chain_reload_keeps_the_state_and_a_stop_waits_for_no_successor(
 OWN_NODE = """
 import gossip.blocking
 
-site, views = gossip.blocking.App("site"), {}
+site = gossip.blocking.App("site")
+views = gossip.Entries[str, int]()
 
 @site.function(handover=views, serial=False)
 def count(page: str) -> int:
@@ -106,7 +108,8 @@ async def test_a_worker_hands_over_at_its_stop_although_a_request_has_raised(tmp
     variables = os.environ | {"PYTHONPATH": str(Path(gossip.__file__).parents[1])}
     command = sys.executable, "-c", "import pyuwsgi; pyuwsgi.run()", *options.split()
     transport = httpx.AsyncHTTPTransport(uds=str(tmp_path / "http"))
-    site, views = gossip.App("site"), {}
+    site = gossip.App("site")
+    views = gossip.Entries[str, int]()
 
     @site.function(handover=views, serial=False)
     def count(page: str) -> int:
@@ -122,4 +125,4 @@ async def test_a_worker_hands_over_at_its_stop_although_a_request_has_raised(tmp
             server.terminate()
             await asyncio.to_thread(server.wait, SECONDS_MAX)
         assert isinstance(await events.get(timeout=SECONDS_MAX), gossip.MemberLeft)
-        assert views == dict.fromkeys("abcdefghij", 1)
+        assert views.local == dict.fromkeys("abcdefghij", 1)

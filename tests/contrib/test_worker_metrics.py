@@ -36,7 +36,7 @@ needs_promtool = pytest.mark.skipif(
 
 
 def declare(app, worker):
-    @app.function(handover={}, handover_type=dict[str, int])
+    @app.function(handover=gossip.Entries[str, int]())
     async def add(user: str) -> None:
         pass
 

@@ -26,9 +26,10 @@ class Cart:
 async def run(text, store, **totals):
     """Starts a worker with the functions of a block, and adds carts. Then it runs the block's last
     paragraph, and returns the variables of that."""
-    shop, carts = gossip.App("shop"), {}
+    shop = gossip.App("shop")
+    carts = gossip.Entries[str, Cart]()
 
-    @shop.function(handover=carts, handover_type=dict[str, Cart])
+    @shop.function(handover=carts)
     async def add(user: str, total: float) -> None:
         carts[user] = Cart(total)
 

@@ -25,7 +25,6 @@ SETTINGS = {
     "key": bytes(range(32)),
     "store": "store",
 }
-sizes: dict[str, int] = {}
 
 
 def size(key: str, value: bytes) -> int:
@@ -86,9 +85,8 @@ if SEED:
 save_snapshot("imported")
 if SEED:
     site = (gossip.blocking if IS_BLOCKING else gossip).App("site")
-    function = site.function(
-        timeout=60, handover=sizes, handover_type=dict[str, int], serial=False
-    )(size)
+    sizes = gossip.Entries[str, int]()
+    function = site.function(timeout=60, handover=sizes, serial=False)(size)
     cache = site.cache(ttl=60, timeout=60)(square)
     limit = site.limit("limit", 5, per=60)
 

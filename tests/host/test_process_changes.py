@@ -60,7 +60,7 @@ def is_listed(change):
 def make_a_large_call(node):
     site = gossip.blocking.App("site")
 
-    @site.function(timeout=60, handover={}, handover_type=dict[str, int], serial=False)
+    @site.function(timeout=60, handover=gossip.Entries[str, int](), serial=False)
     def size(key: str, value: bytes) -> int:
         raise AssertionError("this member does not serve")
 

@@ -13,7 +13,7 @@ from gossip._host import gunicorn_master, siblings
 
 
 def with_dict(app):
-    @app.function(handover={}, handover_type=dict[str, int])
+    @app.function(handover=gossip.Entries[str, int]())
     async def count(page: str) -> None: ...
 
 

@@ -13,7 +13,7 @@ from tests.interop.stored_app import report_start
 from tests.support.waiting import fault_lasts, stall
 
 PAYMENT_SECONDS = 0.01
-shows: dict[str, list[int]] = {}
+shows = gossip.Entries[str, list[int]]()
 urlpatterns = []  # Django's
 
 

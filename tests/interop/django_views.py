@@ -15,7 +15,7 @@ settings.configure(
 application = get_wsgi_application()
 
 site = gossip.blocking.App("site")
-views: dict[str, int] = {}
+views = gossip.Entries[str, int]()
 
 
 @site.function(handover=views, serial=True)

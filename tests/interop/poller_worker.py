@@ -18,7 +18,7 @@ CLEAN_UP_SECONDS = 0.05
 DEVICES = [f"device-{number}" for number in range(30)]
 
 app = gossip.App("fleet")
-runs: dict[str, int] = {}
+runs = gossip.Entries[str, int]()
 """For each room, how many of its tasks have ended in an orderly way."""
 
 

@@ -20,7 +20,7 @@ PATIENCE = 30
 KEYS = "abcdef"
 
 app = gossip.App("rolling")
-counts: dict[str, int] = {}
+counts = gossip.Entries[str, int]()
 quota = app.limit("quota", 1, per=3600, timeout=PATIENCE)
 online = app.presence("online")
 version = multiprocessing.Value("i", 0, lock=False)

@@ -11,7 +11,7 @@ from pathlib import Path
 import gossip
 import gossip.blocking
 
-rooms: dict[str, int] = {}
+rooms = gossip.Entries[str, int]()
 lock = threading.Lock()
 
 

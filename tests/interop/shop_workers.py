@@ -19,7 +19,7 @@ FOREVER = 86_400
 
 folder = Path(sys.argv[-1])
 shop = gossip.App("shop")
-carts: dict[str, int] = {}
+carts = gossip.Entries[str, int]()
 logins = shop.limit("logins", 100, per=3600)
 
 

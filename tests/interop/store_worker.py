@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from datetime import date, datetime
 
 import gossip
+from tests.support.both_releases import entries_of
 
 NAME = sys.argv[1]
 SECONDS_MAX = 50
@@ -22,23 +23,23 @@ class Room:
 
 
 app = gossip.App("chat")
-rooms: dict[str, Room] = {}
-coupons: dict[str, int] = {"used": 50, "unused": 10}
+rooms, with_rooms = entries_of(str, Room)
+coupons, with_coupons = entries_of(str, int, {"used": 50, "unused": 10})
 logins = app.limit("logins", 10, per=30 * 86400)  # no count ends during a test
 
 
-@app.function(handover=rooms, timeout=SECONDS_MAX)
+@app.function(timeout=SECONDS_MAX, **with_rooms)
 async def say(room: str, line: str) -> tuple[str, list[str]]:
     rooms.setdefault(room, Room()).lines.append((date(2030, 1, 2), line))
     return NAME, [text for _, text in rooms[room].lines]
 
 
-@app.function(handover=rooms, timeout=SECONDS_MAX)
+@app.function(timeout=SECONDS_MAX, **with_rooms)
 async def close(room: str) -> None:
     del rooms[room]
 
 
-@app.function(handover=coupons, timeout=SECONDS_MAX, expire_after=3600)
+@app.function(timeout=SECONDS_MAX, expire_after=3600, **with_coupons)
 async def coupon(code: str, redeem: bool) -> int:
     return coupons.pop(code, 0) if redeem else coupons.get(code, 0)
 

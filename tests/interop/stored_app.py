@@ -20,7 +20,7 @@ socket.gethostname = lambda: Path.cwd().name  # a network namespace has no host 
 MEMBERS = int(os.environ.get("MEMBERS_AT_START", "1"))
 SETTINGS = json.loads(os.environ.get("NODE_SETTINGS", "{}"))
 OPTION = {"failover": True} if "FAILOVER" in os.environ else {}
-lists: dict[str, list[int]] = {}
+lists = gossip.Entries[str, list[int]]()
 
 
 def act(key: str, kind: str, number: int) -> list[int]:

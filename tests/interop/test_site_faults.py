@@ -114,7 +114,8 @@ BLOCKING = """
 import os, time
 import gossip.blocking
 
-site, views = gossip.blocking.App("site"), {}
+site = gossip.blocking.App("site")
+views = gossip.Entries[str, int]()
 logins = site.limit("logins", 1000, per=3600)
 
 @site.function(handover=views, serial=False)

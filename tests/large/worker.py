@@ -18,6 +18,7 @@ import time
 from pathlib import Path
 
 import gossip
+from tests.support.both_releases import entries_of, local
 
 PAGES = [f"page-{number}" for number in range(2000)]
 LATE_SECONDS = 8  # a call that has not begun gives up shortly before its timeout of 10 s
@@ -31,9 +32,10 @@ class Worker:
         self._records = os.open(folder / "records", os.O_WRONLY | os.O_APPEND)
         self._calls = set()
         self._site = gossip.App("site")
-        self._views = views = {}
+        views, handover = entries_of(str, int)
+        self._views = local(views)
 
-        @self._site.function(handover=views, handover_type=dict[str, int])
+        @self._site.function(**handover)
         async def count(page: str) -> int:
             views[page] = views.get(page, 0) + 1
             return views[page]

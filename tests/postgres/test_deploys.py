@@ -26,7 +26,7 @@ class Cart(BaseModel):
     {fields}
 
 app, site = Flask(__name__), gossip.blocking.App("shop")
-carts: dict[int, Cart] = {{}}
+carts = gossip.Entries[int, Cart]()
 
 @site.function(timeout=300)
 def sell(name: str) -> int:  # by this, `Shop` finds the workers

@@ -13,9 +13,10 @@ ROOMS = range(200)
 @asynccontextmanager
 async def worker(name, url, seeds, running, found):
     """A task adds 1 to its entry in its clean-up. Every second one saves that by a call."""
-    app, rooms = gossip.App("game"), {}
+    app = gossip.App("game")
+    rooms = gossip.Entries[int, int]()
 
-    @app.function(handover=rooms, handover_type=dict[int, int], timeout=SECONDS_MAX)
+    @app.function(handover=rooms, timeout=SECONDS_MAX)
     async def save(room: int) -> int:
         return rooms.setdefault(room, 0)
 

@@ -43,7 +43,7 @@ class Hold:
     until: datetime | None
 
 site = gossip.blocking.App("seats")
-holds: dict[str, Hold] = {}
+holds = gossip.Entries[str, Hold]()
 
 def notify(user: str, seat: str) -> None:
     print(f"{user} has lost seat {seat}")

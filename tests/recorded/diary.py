@@ -7,6 +7,7 @@ from zoneinfo import ZoneInfo
 
 import gossip
 from tests.recorded.shop import SECONDS_MAX, node_with
+from tests.support.both_releases import entries_of
 
 AT = datetime(2030, 3, 30, 9, tzinfo=ZoneInfo("Europe/Paris"))
 
@@ -25,9 +26,9 @@ class RenamedField:
 
 def declare(kind):
     app = gossip.App("diary")
-    reminders = {}
+    reminders, handover = entries_of(str, kind)
 
-    @app.function(handover=reminders, handover_type=dict[str, kind], timeout=SECONDS_MAX)
+    @app.function(timeout=SECONDS_MAX, **handover)
     async def remind(user: str, new: kind | None = None) -> kind:
         if new is not None:
             reminders[user] = new

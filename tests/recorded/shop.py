@@ -13,6 +13,7 @@ from uuid import UUID
 
 import gossip
 from tests.recorded.recordings import RECORDS, has
+from tests.support.both_releases import entries_of
 from tests.support.waiting import until
 
 T = TypeVar("T")
@@ -49,7 +50,6 @@ class Order:
 
 
 Key = str | int | bytes
-Orders = dict[Key, list[Order]]
 ORDER = Order(
     UUID(int=7),
     datetime(2030, 1, 2, 3, 4, 5, 6, UTC),
@@ -70,22 +70,22 @@ class Shop:
         self.app = app = gossip.App("shop")
         self.logins = app.limit("logins", LIMIT, per=30 * 86400)
         self.slots = []
-        orders: Orders = {}
-        coupons = {"redeemed": 50, "initial": 10}
+        orders, with_orders = entries_of(Key, list[Order])
+        coupons, with_coupons = entries_of(str, int, {"redeemed": 50, "initial": 10})
 
-        @app.function(handover=orders, handover_type=Orders, timeout=SECONDS_MAX)
+        @app.function(timeout=SECONDS_MAX, **with_orders)
         async def order(customer: Key, new: list[Order] | None) -> None:
             if new is None:
                 del orders[customer]
             else:
                 orders[customer] = new
 
-        @app.function(handover=orders, handover_type=Orders, timeout=SECONDS_MAX)
+        @app.function(timeout=SECONDS_MAX, **with_orders)
         async def ordered(customer: Key) -> list[Order] | None:
             return orders.get(customer)
 
         # Entries expire by the store's clock, which stands still while no worker runs.
-        @app.function(handover=coupons, timeout=SECONDS_MAX, expire_after=3600)
+        @app.function(timeout=SECONDS_MAX, expire_after=3600, **with_coupons)
         async def coupon(code: str, change: int = 0) -> int | None:
             if change < 0:
                 del coupons[code]

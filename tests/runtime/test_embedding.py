@@ -52,7 +52,7 @@ async def main(settings):
             await count()
         app.every(3600)(job)
         app.cache(ttl=60)(load)
-        app.function(handover={}, serial=False)(call)
+        app.function(handover=gossip.Entries[str, int](), serial=False)(call)
         app.limit("limit", 10, per=1)
         app.presence("users")
         async with app.run(node):

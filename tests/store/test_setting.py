@@ -127,7 +127,8 @@ async def test_an_isolated_test_sees_no_real_row(tmp_path, monkeypatch, request)
 
 PROGRAM = """
 import asyncio, sys, gossip
-app, counts = gossip.App("site"), {}
+app = gossip.App("site")
+counts = gossip.Entries[str, int]()
 
 @app.function(handover=counts)
 async def count(key: str) -> None: ...

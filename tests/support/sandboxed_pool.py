@@ -85,7 +85,8 @@ def make_fail(call, arguments):
 
 
 def counter():
-    app, views = gossip.App("site"), {}
+    app = gossip.App("site")
+    views = gossip.Entries[str, int]()
 
     @app.function(handover=views)
     async def count(page: str) -> int:

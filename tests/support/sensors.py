@@ -11,7 +11,7 @@ from gossip.contrib.fastapi import lifespan
 
 plant = gossip.App("plant")
 app = FastAPI(lifespan=lifespan(gossip.Node, plant))
-readings: dict[str, list[float]] = {}  # only the sensors that this worker owns
+readings = gossip.Entries[str, list[float]]()  # only the sensors that this worker owns
 
 
 @plant.function(handover=readings)

@@ -11,9 +11,10 @@ from .catalog_nodes import node
 
 
 def site():
-    app, views = gossip.App("site"), {}
+    app = gossip.App("site")
+    views = gossip.Entries[str, int]()
 
-    @app.function(handover=views, handover_type=dict[str, int])
+    @app.function(handover=views)
     async def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]
@@ -38,9 +39,10 @@ def site():
 
 def seats():
     """Its timer forgets to change the entry."""
-    app, holds = gossip.App("seats"), {}
+    app = gossip.App("seats")
+    holds = gossip.Entries[str, float]()
 
-    @app.function(handover=holds, handover_type=dict[str, float])
+    @app.function(handover=holds)
     async def hold(seat: str, seconds: float) -> None:
         holds[seat] = time.time() + seconds
 

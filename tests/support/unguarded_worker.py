@@ -30,9 +30,10 @@ from tests.support.waiting import fault_lasts
 
 
 def declare(api):
-    site, views = api.App("site"), {}
+    site = api.App("site")
+    views = gossip.Entries[str, int]()
 
-    @site.function(handover=views, handover_type=dict[str, int])
+    @site.function(handover=views)
     async def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]
@@ -42,7 +43,7 @@ def declare(api):
         say("holding")
         await asyncio.Event().wait()
 
-    return site, views, count, hold
+    return site, views.local, count, hold
 
 
 def say(text):

@@ -53,7 +53,8 @@ async def test_a_new_worker_of_an_app_continues_the_counts(world):
     results = []
 
     async def worker(name):
-        app, counts = gossip.App("site"), {}
+        app = gossip.App("site")
+        counts = gossip.Entries[str, int]()
 
         @app.function(handover=counts)
         async def count(key: int) -> int:

@@ -91,9 +91,10 @@ def census(*roots):
 
 
 def declare():
-    app, entries = gossip.App("site"), {}
+    app = gossip.App("site")
+    entries = gossip.Entries[str, int]()
 
-    @app.function(handover=entries, handover_type=dict[str, int], expire_after=20)
+    @app.function(handover=entries, expire_after=20)
     async def count(key: str) -> int:
         entries[key] = entries.get(key, 0) + 1
         return entries[key]

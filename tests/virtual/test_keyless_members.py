@@ -85,7 +85,8 @@ async def test_the_steps_of_the_manual_keep_all_entries(world, steps):
 
     async def worker(name):
         site = gossip.App("site")
-        views = entries[name] = {}
+        views = gossip.Entries[str, int]()
+        entries[name] = views.local
 
         @site.function(handover=views)
         async def count(page: str) -> None:

@@ -22,7 +22,7 @@ async def test_idle_workers_do_not_call_time_time(world, tmp_path, storage):
         app = gossip.App("site")
         app.limit("logins", 5, per=60)
 
-        @app.function(handover={}, handover_type=dict[str, int])
+        @app.function(handover=gossip.Entries[str, int]())
         async def count(page: str) -> None:
             pass
 

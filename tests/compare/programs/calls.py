@@ -6,6 +6,7 @@ from functools import partial
 import gossip
 from tests.compare.programs import aging
 from tests.compare.programs.trouble import Trouble
+from tests.support.both_releases import entries_of
 
 CALLS = 95
 
@@ -49,9 +50,9 @@ async def rush(aged, world):
 
 async def stored_counts(aged, world):
     def declare(app):
-        views = {}
+        views, handover = entries_of(int, int)
 
-        @app.function(handover=views, handover_type=dict[int, int])
+        @app.function(**handover)
         async def count(page: int) -> None:
             views[page] = views.get(page, 0) + 1
 

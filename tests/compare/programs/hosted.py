@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import gossip
 import gossip.blocking
 from gossip.catalog import Services, blocking
+from tests.support.both_releases import entries_of, local
 from tests.support.waiting import fault_lasts, stall
 
 PORT = 8000
@@ -22,9 +23,9 @@ _open_services = ExitStack()
 
 def declare(api):
     app = api.App("site")
-    views = {}
+    views, handover = entries_of(str, int)
 
-    @app.function(handover=views, handover_type=dict[str, int], timeout=30)
+    @app.function(timeout=30, **handover)
     async def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]
@@ -38,7 +39,7 @@ def declare(api):
         stall(seconds)
 
     return SimpleNamespace(
-        app=app, views=views, count=count, work=work, work_in_thread=work_in_thread
+        app=app, views=local(views), count=count, work=work, work_in_thread=work_in_thread
     )
 
 

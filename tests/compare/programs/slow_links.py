@@ -10,6 +10,7 @@ import gossip
 from tests.app.pool import Pool, on
 from tests.compare.programs import aging
 from tests.compare.programs.trouble import Trouble
+from tests.support.both_releases import entries_of, local
 
 BANDWIDTH = 20e6
 LIMIT = 200
@@ -67,12 +68,13 @@ async def deploy(traffic, pause, world):
     has_ended = asyncio.Event()
 
     def declare(app, worker):
-        worker.entries = {}
+        entries, handover = entries_of(int, bytes)
+        worker.entries = local(entries)
         worker.settings = {"topics": True}
 
-        @app.function(handover=worker.entries, handover_type=dict[int, bytes])
+        @app.function(**handover)
         async def create(key: int) -> None:
-            worker.entries[key] = VALUE
+            entries[key] = VALUE
 
         @app.function()
         async def upload(data: bytes) -> None:

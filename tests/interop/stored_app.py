@@ -13,6 +13,7 @@ from pathlib import Path
 
 import gossip
 import gossip.blocking
+from tests.support.both_releases import entries_of
 from tests.support.entry_history import apply
 from tests.support.waiting import stall, until
 
@@ -20,7 +21,7 @@ socket.gethostname = lambda: Path.cwd().name  # a network namespace has no host 
 MEMBERS = int(os.environ.get("MEMBERS_AT_START", "1"))
 SETTINGS = json.loads(os.environ.get("NODE_SETTINGS", "{}"))
 OPTION = {"failover": True} if "FAILOVER" in os.environ else {}
-lists = gossip.Entries[str, list[int]]()
+lists, handover = entries_of(str, list[int])
 
 
 def act(key: str, kind: str, number: int) -> list[int]:
@@ -76,7 +77,7 @@ def asgi():
     if "FAILOVER" in os.environ:
         add_job(site)
 
-    @site.function(handover=lists, timeout=3, **OPTION)
+    @site.function(timeout=3, **handover, **OPTION)
     async def change(key: str, kind: str, number: int) -> list[int]:
         return act(key, kind, number)
 
@@ -113,7 +114,7 @@ def asgi():
 def wsgi():
     site = gossip.blocking.App("site")
 
-    @site.function(handover=lists, timeout=3, serial=False)
+    @site.function(timeout=3, serial=False, **handover)
     def change(key: str, kind: str, number: int) -> list[int]:
         with lock:
             return act(key, kind, number)

@@ -34,7 +34,7 @@ def site():
         await asyncio.Event().wait()
 
     logins = app.limit("logins", 5, per=60)
-    return SimpleNamespace(app=app, views=views, count=count, render=render, logins=logins)
+    return SimpleNamespace(app=app, views=views.local, count=count, render=render, logins=logins)
 
 
 def seats():

@@ -56,12 +56,19 @@ class Load:
     async def go_on(self):
         """Returns when each machine has answered for each page again."""
         goal = {page: self.counts[page] + len(self.machines) + 1 for page in range(PAGES)}
+        await self._until(lambda: all(self.counts[page] >= goal[page] for page in goal))
 
+    async def get_errors(self):
+        """Returns when as many more requests have got an error as there are pages."""
+        goal = self.errors + PAGES
+        await self._until(lambda: self.errors >= goal)
+
+    async def _until(self, condition):
         def is_reached():
             for client in self._clients:
                 if client.done():
                     client.result()
-            return all(self.counts[page] >= goal[page] for page in goal)
+            return condition()
 
         await until(is_reached, SECONDS_MAX, every=0.05)
 

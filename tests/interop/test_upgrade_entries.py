@@ -1,0 +1,151 @@
+"""A service with a plain dict and the last release is upgraded in place to `Entries` and today's
+package, by real web servers and under requests. Each count is checked."""
+
+import contextlib
+import shutil
+import signal
+from pathlib import Path
+
+import pytest
+
+from tests.interop.lab.counting_load import Load
+from tests.interop.lab.releases import last_release, site_of
+from tests.interop.lab.site import MODULE, SERVERS, WORKERS, site_with
+from tests.interop.lab.web_server import SECONDS_MAX
+from tests.support.both_releases import with_plain_dict
+from tests.support.manual import ROOT, block
+from tests.support.processes import need
+from tests.support.waiting import until
+
+README = block("README.md", "handover=views")
+DJANGO = Path(__file__).with_name("django_views.py").read_text()
+GUNICORN = f"--workers {WORKERS} --bind unix:http"  # with --preload, a reload keeps the old code
+SERVICES = {
+    "uvicorn": (SERVERS["uvicorn"], README),
+    "gunicorn": (f"gunicorn {MODULE}:app {GUNICORN} -k asgi", README),
+    "django": (f"gunicorn views:application {GUNICORN}", DJANGO),
+}
+NEW_LINE = "replace `views: dict[str, int] = {}` with `views = gossip.Entries[str, int]()`"
+
+pytestmark = [pytest.mark.cell(processes=2 * WORKERS + 1, seconds=20), last_release]
+
+
+def with_handover_type(source):
+    return source.replace("handover=views", "handover=views, handover_type=dict[str, int]")
+
+
+class Service:
+    """One server. As with pip, a new package takes the place of the one that its workers use."""
+
+    def __init__(self, server, machine):
+        self._server = server
+        self.machine = machine
+        self.load = None
+        machine.environment["PYTHONPATH"] = f"{machine.folder}:{ROOT}"
+
+    def install(self, release, source):
+        folder = self.machine.folder
+        (folder / "gossip").unlink(missing_ok=True)
+        (folder / "gossip").symlink_to(site_of(release) / "gossip")
+        (folder / "views.py").write_text(source)
+        # Python takes a file of the same size and second for unchanged.
+        shutil.rmtree(folder / "__pycache__", ignore_errors=True)
+
+    def workers_of(self, release):
+        """Counts them by the extensions that they have loaded."""
+        package = f"{(site_of(release) / 'gossip').resolve()}/"
+        maps = (Path(f"/proc/{each.pid}/maps").read_text() for each in self.machine.workers())
+        return sum(package in each for each in maps)
+
+    async def reload(self, source):
+        self.install(None, source)
+        await self.machine.reload()
+        assert self.workers_of(None) == WORKERS
+
+    async def upgrade(self, source):
+        await self.reload(source)
+        self.load.expects_errors = False
+        await self.load.go_on()
+
+    async def upgrade_in_vain(self, source, advice):
+        """uvicorn keeps its old workers. gunicorn replaces them, so its calls are refused."""
+        machine = self.machine
+        logged = len(machine.log())
+        if self._server == "uvicorn":
+            self.install(None, source)
+            machine.server.send_signal(signal.SIGHUP)
+            await until(
+                lambda: "aborting the restart" in machine.log()[logged:], SECONDS_MAX, every=0.1
+            )
+            assert self.workers_of(None) == 0
+            await self.load.go_on()
+        else:
+            self.load.expects_errors = True
+            await self.reload(source)
+            await self.load.get_errors()
+        assert advice in machine.log()[logged:]
+
+
+@contextlib.asynccontextmanager
+async def service_of(server, release, source, *, stored=False):
+    need(server)
+    async with site_with(SERVICES[server][0]) as site:
+        machine = site.add_machine()
+        if stored:
+            machine.environment["GOSSIP_STORE"] = str(machine.folder / "store")
+        service = Service(server, machine)
+        service.install(release, source)
+        await machine.start()
+        assert service.workers_of(release) == WORKERS
+        service.load = Load([machine])
+        try:
+            await service.load.go_on()
+            yield service
+        finally:
+            await service.load.end()
+        assert (machine.folder / "store").exists() == stored
+
+
+@pytest.mark.parametrize("stored", [False, True], ids=["memory", "store"])
+@pytest.mark.parametrize("server", ["uvicorn", "django"])
+async def test_no_count_is_wrong_while_each_worker_is_upgraded_and_rolled_back(
+    release, server, stored
+):
+    source = SERVICES[server][1]
+    before = with_plain_dict(source)
+    async with service_of(server, release, before, stored=stored) as service:
+        machine = service.machine
+        for version, program in (None, source), (release, before):
+            service.install(version, program)
+            for replaced, worker in enumerate(machine.workers(), 1):
+                await machine.end_worker(worker, signal.SIGTERM)
+                assert service.workers_of(version) == replaced
+                await service.load.go_on()
+        assert "Traceback" not in machine.log()
+
+
+@pytest.mark.parametrize("server", SERVICES)
+async def test_a_reload_with_the_edit_keeps_all_counts(release, server):
+    source = SERVICES[server][1]
+    async with service_of(server, release, with_plain_dict(source)) as service:
+        await service.upgrade(source)
+        assert "Traceback" not in service.machine.log()
+
+
+@pytest.mark.parametrize("server", SERVICES)
+async def test_a_reload_without_the_edit_shows_the_line_and_keeps_all_counts(release, server):
+    source = SERVICES[server][1]
+    before = with_plain_dict(source)
+    async with service_of(server, release, before) as service:
+        await service.upgrade_in_vain(before, NEW_LINE)
+        await service.upgrade(source)
+
+
+@pytest.mark.parametrize("server", ["uvicorn", "django"])
+async def test_reloads_with_a_leftover_handover_type_keep_all_counts(release, server):
+    source = SERVICES[server][1]
+    before = with_handover_type(with_plain_dict(source))
+    async with service_of(server, release, before) as service:
+        await service.upgrade_in_vain(before, NEW_LINE)
+        await service.upgrade_in_vain(with_handover_type(source), "remove `handover_type=`")
+        await service.upgrade(source)

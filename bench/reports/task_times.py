@@ -30,7 +30,7 @@ SECONDS_MAX = 120
 def fleet(
     form: str, on_event: Callable[[str, int], object]
 ) -> tuple[gossip.App, gossip.Function[[], None]]:
-    """The forms are `few`, `list` and `dict`. The function fills the dict."""
+    """The forms are `few`, `list` and `dict`. The function fills the dict, unchecked."""
     app = gossip.App("bench")
     entries, handover = entries_of(int, int)
 

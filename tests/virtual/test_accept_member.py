@@ -54,7 +54,7 @@ async def test_a_new_worker_of_an_app_continues_the_counts(world):
 
     async def worker(name):
         app = gossip.App("site")
-        counts = gossip.Entries[str, int]()
+        counts = gossip.Entries[int, int]()
 
         @app.function(handover=counts)
         async def count(key: int) -> int:

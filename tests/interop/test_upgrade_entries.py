@@ -27,7 +27,8 @@ SERVICES = {
 }
 NEW_LINE = "replace `views: dict[str, int] = {}` with `views = gossip.Entries[str, int]()`"
 
-pytestmark = [pytest.mark.cell(processes=2 * WORKERS + 1, seconds=20), last_release]
+# Only three run at a time, because in a reload the new workers must start within 25 s.
+pytestmark = [pytest.mark.cell(processes=10, seconds=20), last_release]
 
 
 def with_handover_type(source):
@@ -132,11 +133,15 @@ async def test_a_reload_with_the_edit_keeps_all_counts(release, server):
         assert "Traceback" not in service.machine.log()
 
 
-@pytest.mark.parametrize("server", SERVICES)
-async def test_a_reload_without_the_edit_shows_the_line_and_keeps_all_counts(release, server):
+@pytest.mark.parametrize(
+    ("server", "stored"), [*((it, False) for it in SERVICES), ("django", True)]
+)
+async def test_a_reload_without_the_edit_shows_the_line_and_keeps_all_counts(
+    release, server, stored
+):
     source = SERVICES[server][1]
     before = with_plain_dict(source)
-    async with service_of(server, release, before) as service:
+    async with service_of(server, release, before, stored=stored) as service:
         await service.upgrade_in_vain(before, NEW_LINE)
         await service.upgrade(source)
 

@@ -135,10 +135,7 @@ def copy_only_once(patch):
 
 
 def confirm_at_once(patch):
-    async def only_renew(self, key):
-        self._copies.renew(key)
-
-    patch(memory.MemoryGroup, "confirm_late_call", only_renew)
+    patch(memory.MemoryGroup, "confirm_late_call", lambda *_: asyncio.sleep(0))
 
 
 @pytest.mark.slow

@@ -8,6 +8,7 @@ from functools import partial
 import pytest
 
 import gossip
+from gossip._app.entries.mover import Mover
 from gossip._app.entries.readers import Readers
 from tests.app.pool import Pool, on, story_test
 
@@ -117,9 +118,9 @@ class Denied(Exception):
     pass
 
 
-def chats(app, worker, *, has_tasks=False, store="", item=str):
+def chats(app, worker, *, has_tasks=False, store="", item=str, drain_timeout=20):
     """With `has_tasks`, each key stays held until the worker closes."""
-    worker.settings = {"drain_timeout": 20, "store": store}
+    worker.settings = {"drain_timeout": drain_timeout, "store": store}
     chats = gossip.Entries[str, list[item]]()
     function = app.function(handover=chats, timeout=60, serial=False, raises=Denied)
 
@@ -157,6 +158,35 @@ def chats(app, worker, *, has_tasks=False, store="", item=str):
         chats[chat] = [*lines, "said"]
 
     @function
+    async def summarize(chat: str, seconds: float) -> None:
+        lines = chats.pop(chat)
+        await asyncio.sleep(seconds)
+        chats[chat] = [*lines, "said"]
+
+    @function
+    async def ping(chat: str) -> None:
+        pass
+
+    @function
+    def nest(chat: str, seconds: float) -> None:
+        time.sleep(seconds)
+        ping.blocking.at_owner(chat)
+        chats[chat].append("said")
+
+    @function
+    def rebuild_and_nest(chat: str, seconds: float) -> None:
+        lines = chats.pop(chat)
+        time.sleep(seconds)
+        ping.blocking.at_owner(chat)
+        chats[chat] = [*lines, "said"]
+
+    @function
+    async def tell_all(seconds: float) -> None:
+        await asyncio.sleep(seconds)
+        for lines in chats.values():
+            lines.append("said")
+
+    @function
     def delete(chat: str, seconds: float) -> None:
         time.sleep(seconds)
         del chats[chat]
@@ -172,14 +202,17 @@ def chats(app, worker, *, has_tasks=False, store="", item=str):
     vars(worker).update(locals(), chats=chats.local)
 
 
-async def stop_beside(world, name, seconds, *, declare_new=None, before_the_end=None, **options):
+async def stop_beside(
+    world, name, seconds, *, declare_new=None, before_the_end=None, call=None, **options
+):
     """The calls end `seconds` after the stop has begun. Returns their outcomes, and their entries
     in the new worker."""
     pool = Pool(world, partial(chats, **options))
     [old] = await pool.add()
     await asyncio.gather(*(on(old, old.say.at_owner(room, 0)) for room in ROOMS))
     [client] = await pool.add(serve=False)
-    calls = [on(client, getattr(client, name).at_owner(room, seconds + 5)) for room in ROOMS]
+    call = call or (lambda function, seconds: [function.at_owner(each, seconds) for each in ROOMS])
+    calls = [on(client, each) for each in call(getattr(client, name), seconds + 5)]
     stops_at = world.now + 5
     await asyncio.sleep(0.1)
     [new] = await pool.add(1, declare_new)
@@ -208,7 +241,7 @@ async def test_a_call_that_has_time_or_a_store_is_not_cancelled(world, store, se
     assert outcomes == {type(None)}
 
 
-@pytest.mark.parametrize("name", ["insist", "in_a_thread"])
+@pytest.mark.parametrize("name", ["insist", "in_a_thread", "rebuild", "summarize"])
 @story_test()
 async def test_the_entry_of_a_call_that_outlasts_the_stop_is_copied(world, name):
     _, outcomes, entries = await stop_beside(world, name, 30)
@@ -216,7 +249,9 @@ async def test_the_entry_of_a_call_that_outlasts_the_stop_is_copied(world, name)
 
 
 @pytest.mark.parametrize("has_tasks", [False, True], ids=["alone", "beside a task"])
-@pytest.mark.parametrize("name", ["insist", "in_a_thread", "deny", "rebuild", "delete"])
+@pytest.mark.parametrize(
+    "name", ["insist", "in_a_thread", "deny", "rebuild", "rebuild_and_nest", "delete"]
+)
 @story_test()
 async def test_the_next_owner_has_what_a_call_confirms_after_the_copy(world, name, has_tasks):
     _, outcomes, entries = await stop_beside(world, name, 19.5, has_tasks=has_tasks)
@@ -248,3 +283,65 @@ async def test_a_version_that_cannot_read_a_copy_keeps_it_for_the_next(world, se
     [last] = await pool.add()
     await pool.stop(unable_worker)
     assert [last.chats.get(room) for room in ROOMS] == [["said"] * count] * len(ROOMS)
+
+
+@story_test()
+async def test_a_nested_call_does_not_wait_for_a_copy_that_an_owner_with_a_store_refuses(world):
+    with_store = partial(chats, store="postgresql://db/site")
+    _, outcomes, entries = await stop_beside(world, "nest", 19.3, declare_new=with_store)
+    assert (outcomes, entries) == ({type(None)}, [["said", "said"]] * len(ROOMS))
+
+
+@story_test()
+async def test_the_next_owner_has_what_a_call_without_a_key_confirms_after_the_copy(world):
+    def call(function, seconds):
+        return [function.at("w0", seconds)]
+
+    _, outcomes, entries = await stop_beside(world, "tell_all", 19.5, call=call, has_tasks=True)
+    assert (outcomes, entries) == ({type(None)}, [["said", "said"]] * len(ROOMS))
+
+
+@story_test()
+async def test_cancelled_calls_do_not_delay_the_copies_of_a_short_stop(world):
+    def call(function, seconds):
+        return [function.at_owner(room, seconds) for room in ROOMS[:4]]
+
+    _, _, entries = await stop_beside(world, "say", 30, call=call, has_tasks=True, drain_timeout=1)
+    assert entries == [["said"]] * len(ROOMS)
+
+
+@story_test()
+async def test_late_calls_do_not_wait_for_each_other_on_a_slow_link(world):
+    def slow_down():
+        world.network(delay=(0.02, 0.021))
+
+    _, outcomes, _ = await stop_beside(world, "in_a_thread", 19.5, before_the_end=slow_down)
+    assert outcomes == {type(None)}
+
+
+@story_test()
+async def test_the_entries_of_cancelled_calls_move_in_batches(world, monkeypatch):
+    """One batch for each would take seconds for a thousand calls."""
+    sizes = []
+    send = Mover._send
+
+    def record(self, group, peer, keys):
+        sizes.append(len(keys))
+        send(self, group, peer, keys)
+
+    monkeypatch.setattr(Mover, "_send", record)
+    await stop_beside(world, "say", 30)
+    assert sizes == [len(ROOMS)]
+
+
+@story_test()
+async def test_a_copy_replaces_the_initial_entry_of_a_worker_that_starts_after_it(world):
+    pool, [old], _ = await start(world, 1, initial=ROOMS)
+    [first] = await pool.add()
+    stop = asyncio.create_task(pool.stop(old))
+    await asyncio.sleep(19.2)
+    [second] = await pool.add()
+    await stop
+    await asyncio.sleep(1)
+    assert second.rooms
+    assert first.rooms | second.rooms == dict.fromkeys(ROOMS, "closing")

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from contextlib import suppress
+from functools import partial
 
 from gossip._app import limits
 from gossip._app.entries.group import Group
@@ -25,43 +26,65 @@ class Copies:
     """Sends the copies of one dict.
 
     Attributes:
-        current: the keys whose owners have the entry as the last call has left it, or later. That
-            includes an entry that is gone.
+        current: for each key, the member that has the entry as the last call has left it, or later.
+            That includes an entry that is gone.
     """
 
     def __init__(self, group: Group, parts: Parts[..., bool]) -> None:
         self._group, self._parts = group, parts
         # For each owner. A request must not overtake a large copy, which is sent in parts.
         self._sending: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        # For each owner, the keys that wait for that lock. They share the next request.
+        self._to_copy: dict[str, dict[bytes, None]] = {}
+        self._to_withdraw: defaultdict[str, list[bytes]] = defaultdict(list)
         self._sent: set[bytes] = set()  # the keys of which a peer may have a copy
         self._unchanged: set[bytes] = set()  # no call has ended since the entry was encoded
-        self.current: set[bytes] = set()
+        self._skipped: set[bytes] = set()  # their entries could not be encoded since the last call
+        self._owners = group.owners().names
+        self.current: dict[bytes, str] = {}
 
     async def send_all(self) -> None:
-        """Rule 2 (Copy). It repeats, because an owner may refuse, a first owner may start, or an
-        entry may come back. An owner that hangs delays no other owner."""
+        """Rule 2 (Copy). It repeats, because an owner may refuse, or an entry may come back. An
+        owner that hangs delays no other owner."""
         while True:
-            self._send_soon([key for key in self._group.running if self._lacks_copy(key)])
+            self._send_soon([*filter(self._lacks_copy, self._group.running)])
             await asyncio.sleep(limits.REFUSED_SECONDS)
 
-    def renew(self, key: bytes) -> None:
-        """Rule 3 (Renew): a call for this key has ended."""
-        self.current.discard(key)
-        self._unchanged.discard(key)
-        self._send_soon([key])
+    def renew(self, keys: list[bytes]) -> None:
+        """Rule 3 (Renew): a call that may have changed these entries has ended."""
+        for key in keys:
+            self.current.pop(key, None)
+        self._unchanged.difference_update(keys)
+        self._skipped.difference_update(keys)
+        self._send_soon([*filter(self._lacks_copy, keys)])
+
+    def follow_owners(self) -> None:
+        """Rule 3 (Renew): a copy that its receiver passes on would give way to an initial entry."""
+        owners = self._group.owners()
+        if owners.names and owners.names != self._owners:
+            self._owners = owners.names
+            self.renew([key for key, has in self.current.items() if has != owners.owner(key)])
+
+    def is_impossible(self, key: bytes, owner: str) -> bool:
+        """Whether no copy can be made now, as for an owner with a store."""
+        takes_none = owner in self._group.app.peers and owner not in self._parts.peers
+        return takes_none or key in self._skipped
 
     async def withdraw(self, keys: list[bytes]) -> None:
         """Rule 5 (Replace). Call this for keys that are free, before they are released."""
         while by_owner := self._by_owner([key for key in keys if key in self._sent]):
             owner, some = by_owner.popitem()
+            self._to_withdraw[owner] += some
             async with self._sending[owner]:
-                is_withdrawn = await self._request(owner, {}, some)
-            if is_withdrawn:
-                self._sent.difference_update(some)
-            else:
+                waiting = self._to_withdraw.pop(owner, [])
+                if waiting and await self._request(owner, {}, waiting):
+                    self._sent.difference_update(waiting)
+            if not self._sent.isdisjoint(some):
                 await asyncio.sleep(limits.REFUSED_SECONDS)
 
     def _lacks_copy(self, key: bytes) -> bool:
+        if key not in self._group.running:
+            return False
         if key not in self.current:
             return True
         return key not in self._sent and self._group.entries.has_key(key)
@@ -76,9 +99,18 @@ class Copies:
 
     def _send_soon(self, keys: list[bytes]) -> None:
         for owner, some in self._by_owner(keys).items():
-            self._group.app.spawn(self._send(owner, some))
+            if owner not in self._to_copy:
+                waiting = self._to_copy[owner] = {}
+                task = self._group.app.spawn(self._send(owner))
+                task.add_done_callback(partial(self._forget, owner, waiting))
+            self._to_copy[owner] |= dict.fromkeys(some)
 
-    async def _send(self, owner: str, keys: list[bytes]) -> None:
+    def _forget(self, owner: str, waiting: dict[bytes, None], _: object) -> None:
+        """For a task that was cancelled before its turn."""
+        if self._to_copy.get(owner) is waiting:
+            del self._to_copy[owner]
+
+    async def _send(self, owner: str) -> None:
         """Sends many batches at once, because a busy loop has only a few turns left."""
 
         async def send_batches() -> None:
@@ -90,12 +122,13 @@ class Copies:
                 if (batch or withdrawn) and not await self._request(owner, batch, withdrawn):
                     return
                 self._sent.difference_update(withdrawn)
-                self.current |= self._unchanged.intersection([*copied, *gone])
+                for key in self._unchanged.intersection([*copied, *gone]):
+                    if self._group.owner(key) == owner:
+                        self.current[key] = owner
                 self._group.app.notify()
 
-        if self._sending[owner].locked():
-            return  # `send_all` tries again, with all keys in one batch
         async with self._sending[owner]:
+            keys = [*filter(self._lacks_copy, self._to_copy.pop(owner))]
             await gather(send_batches() for _ in range(min(len(keys), limits.TASK_COPY_BATCHES)))
 
     def _next_batch(self, keys: list[bytes]) -> tuple[dict[object, bytes], list[bytes]]:
@@ -110,10 +143,13 @@ class Copies:
             if key not in group.running:
                 continue
             self._unchanged.add(key)
-            encoded = group.entries.copy(key)
             # A call that still runs may have taken its entry out only for a while.
-            if not (encoded or group.entries.has_key(key) or key in group.executing):
+            is_in_call = key in group.executing
+            encoded = group.entries.copy(key, group.taken.get(key) if is_in_call else None)
+            if not (encoded or group.entries.has_key(key) or is_in_call):
                 gone.append(key)
+            elif not encoded:
+                self._skipped.add(key)
             batch |= encoded
             size += sum(map(len, encoded.values()))
         return batch, gone

@@ -171,17 +171,11 @@ def _undo_removals() -> None:
     if run is not None and run.keyless is not None:
         run.keyless.undo_removals()
     elif run is not None and run.key is not None:
-        _put_back(run.served.group, run.key)
+        run.served.group.undo_removal(run.key)
     elif (last := _last_removal.get()) is not None:
         group, data, item = last
         if group.taken.get(data) is item:  # or else that call or task has ended
-            _put_back(group, data)
-
-
-def _put_back(group: Group, data: bytes) -> None:
-    if (item := group.taken.get(data)) is not None and not group.entries.has_key(data):
-        key, value = item
-        group.entries.values[key] = value
+            group.undo_removal(data)
 
 
 def _encoded(key: object) -> bytes | None:

@@ -215,13 +215,17 @@ class LocalEntries:
                 break
         return taken, encoded, provisional
 
-    def copy(self, key: bytes) -> dict[object, bytes]:
-        """Encodes the entries of a key, and leaves them in the dict."""
+    def copy(self, key: bytes, taken: tuple[object, object] | None) -> dict[object, bytes]:
+        """Encodes the entries of a key, and leaves them in the dict. If it has none, encodes the
+        key and value `taken`."""
+        found = [
+            (own_key(self.values, each), value)
+            for each in equal_keys(key)
+            if (value := self.values.get(each, _MISSING)) is not _MISSING
+        ]
         encoded = {}
-        for each in equal_keys(key):
-            if (value := self.values.get(each, _MISSING)) is _MISSING:
-                continue
-            if data := self._encode(own_key(self.values, each), value, limits.ENTRY_BYTES_MAX):
+        for each, value in found or filter(None, [taken]):
+            if data := self._encode(each, value, limits.ENTRY_BYTES_MAX):
                 encoded[each] = data
         return encoded
 

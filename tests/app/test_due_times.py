@@ -91,6 +91,15 @@ async def test_a_time_without_a_zone_is_local_time(world, local_zone):
     assert worker.sent == {"k": pytest.approx(began + 600, abs=0.1)}
 
 
+@once
+async def test_the_first_and_the_last_datetime_mean_now_and_never(world, local_zone):
+    worker = await start_reminders(world)
+    await worker.call("plan", "now", datetime.min)
+    await worker.call("plan", "never", datetime.max)
+    await asyncio.sleep(1)
+    assert [*worker.sent] == ["now"]
+
+
 @pytest.mark.parametrize("function", ["plan", "plan_in_thread", "plan_without_turn"])
 @each_store
 @once

@@ -147,6 +147,21 @@ async def test_a_total_works_again_when_the_row_that_cannot_be_read_is_deleted(w
 
 
 @once
+async def test_a_total_works_again_when_the_entries_that_cannot_be_read_are_replaced(world):
+    def more(views):
+        async def reset() -> None:
+            views.update({page: [] for page in KEYS})
+
+        return [reset]
+
+    pool, old = await filled(world)
+    [new] = await pool.add(1, partial(site, values=list[int], more=more))
+    await pool.stop(old)
+    await on(new, new.reset.at(new.name))
+    assert await on(new, new.size.at_all()) == {new.name: len(KEYS)}
+
+
+@once
 async def test_a_refused_update_leaves_the_right_to_put_back(world):
     def more(views):
         async def rebuild() -> None:

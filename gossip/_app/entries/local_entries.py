@@ -376,6 +376,10 @@ class LocalEntries:
             if each in self.unread:
                 raise UnavailableError(f"cannot read the entry {each!r}: {self._unread_problem}")
 
+    def count_unread(self) -> int:
+        """Leaves out those that the program has replaced."""
+        return sum(not self._is_replaced(key) for key in self.unread)
+
     def _has_entry(self, key: object) -> bool:
         return key in self.unread or self._is_replaced(key)
 

@@ -302,7 +302,9 @@ async def test_the_next_owner_has_what_a_call_without_a_key_confirms_after_the_c
 
 
 @story_test()
-async def test_cancelled_calls_do_not_delay_the_copies_of_a_short_stop(world):
+async def test_cancelled_calls_do_not_delay_the_copies_of_a_short_stop(world, monkeypatch):
+    monkeypatch.setattr("gossip._app.limits.REFUSED_SECONDS", 0.1)  # no time for a second attempt
+
     def call(function, seconds):
         return [function.at_owner(room, seconds) for room in ROOMS[:4]]
 

@@ -18,7 +18,7 @@ pytestmark = [
 
 
 @pytest.mark.parametrize("has_thread", [False, True])
-async def test_the_entry_of_a_stuck_task_is_copied_unless_a_thread_uses_it(has_thread):
+async def test_the_entry_of_a_stuck_task_is_copied(has_thread):
     may_end, started = threading.Event(), set()
 
     def declare(is_stuck):
@@ -51,7 +51,7 @@ async def test_the_entry_of_a_stuck_task_is_copied_unless_a_thread_uses_it(has_t
             await until(lambda: len(started) == 20)
         may_end.set()
         assert old_rooms
-        assert started - new_rooms.keys() == ({*old_rooms} if has_thread else set())
+        assert started == new_rooms.keys()
 
 
 @pytest.mark.parametrize("key", [None, bytes(range(32))], ids=["plaintext", "tls"])

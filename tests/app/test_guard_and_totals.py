@@ -112,9 +112,50 @@ async def test_a_refused_move_to_other_entries_puts_the_entry_back(world, where)
         worker.add, worker.active = add, active.local
 
     [worker] = await Pool(world, declare).add()
-    await on(worker, worker.add.at_owner("k"))
+    with suppress(gossip.RemoteError):
+        await on(worker, worker.add.at_owner("k"))
     await asyncio.sleep(1)
     assert (worker.has_tried, worker.active) == (True, {"k": 1})
+
+
+@once
+async def test_a_refused_rename_keeps_its_entry_beside_another_call_for_the_key(world):
+    def more(views):
+        async def rename(page: str) -> None:
+            count = views.pop(page)
+            await asyncio.sleep(1)
+            views["new"] = count
+
+        async def peek(page: str) -> None:
+            views.get(page)
+
+        return rename, peek
+
+    _, worker = await filled(world, more=more)
+    call = on(worker, worker.rename.at_owner("k1"))
+    await asyncio.sleep(0.5)
+    await on(worker, worker.peek.at_owner("k1"))
+    with pytest.raises(gossip.RemoteError):
+        await call
+    assert worker.views["k1"] == 1
+
+
+@pytest.mark.parametrize("by_key", [True, False])
+@once
+async def test_a_call_whose_deletion_is_undone_fails_even_if_it_catches_the_refusal(world, by_key):
+    def more(views):
+        async def forget(page: str) -> None:
+            del views[page]
+            with suppress(gossip.StateError):
+                views["new"] = 1
+
+        return [forget]
+
+    _, worker = await filled(world, more=more)
+    call = worker.forget.at_owner("k1") if by_key else worker.forget.at(worker.name, "k1")
+    with pytest.raises(gossip.RemoteError, match="'new'"):
+        await on(worker, call)
+    assert worker.views["k1"] == 1
 
 
 @once

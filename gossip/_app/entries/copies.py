@@ -145,7 +145,8 @@ class Copies:
             self._unchanged.add(key)
             # A call that still runs may have taken its entry out only for a while.
             is_in_call = key in group.executing
-            encoded = group.entries.copy(key, group.taken.get(key) if is_in_call else None)
+            taken = group.taken.get(key) if is_in_call else None
+            encoded = group.entries.copy(key, None if taken is None else taken[:2])
             if not (encoded or group.entries.has_key(key) or is_in_call):
                 gone.append(key)
             elif not encoded:

@@ -76,7 +76,7 @@ class Guard:
             call.on_removal(key, value)
         else:
             data = key_bytes(key)
-            item = group.taken[data] = key, value
+            item = group.taken[data] = key, value, _executing_call()
             _last_removal.set((group, data, item))
 
     def require_all(self) -> None:
@@ -148,7 +148,7 @@ class Guard:
 
     def _refuse(self, text: str) -> NoReturn:
         """Also logs, because nobody may await a background task."""
-        _undo_removals()
+        _undo_removals(text)
         self._group.entries.warn("refused", f"refuses a use of entries: {text}")
         raise StateError(text)
 
@@ -166,16 +166,19 @@ def _executing_call() -> Run | None:
     return run if isinstance(run, Run) and run.is_executing else None
 
 
-def _undo_removals() -> None:
-    run = _executing_call()
-    if run is not None and run.keyless is not None:
-        run.keyless.undo_removals()
-    elif run is not None and run.key is not None:
-        run.served.group.undo_removal(run.key)
+def _undo_removals(refusal: str) -> None:
+    """The call then fails even if it catches the refusal, because its deletion is undone."""
+    if (run := _executing_call()) is not None:
+        if run.keyless is not None:
+            has_undone = run.keyless.undo_removals()
+        else:
+            has_undone = run.served.group.undo_removal(run.key, run)
+        if has_undone:
+            run.undone = refusal
     elif (last := _last_removal.get()) is not None:
         group, data, item = last
         if group.taken.get(data) is item:  # or else that call or task has ended
-            group.undo_removal(data)
+            group.undo_removal(data, None)
 
 
 def _encoded(key: object) -> bytes | None:

@@ -94,8 +94,9 @@ class KeylessCall:
     def on_removal(self, key: object, value: object) -> None:
         self._removed[key] = value
 
-    def undo_removals(self) -> None:
-        """Leaves out a key that has got an entry in another form, such as "7" for 7."""
+    def undo_removals(self) -> bool:
+        """Returns whether there were any. Leaves out a key that has got an entry in another form,
+        such as "7" for 7."""
         entries = self._own.entries
         removed = {
             key: value
@@ -105,6 +106,7 @@ class KeylessCall:
         self.on_additions(removed)
         for key, value in removed.items():
             entries.values.setdefault(key, value)
+        return bool(removed)
 
     def may_add(self, key: object) -> bool:
         """Whether the function may write this key, which its dict lacks."""

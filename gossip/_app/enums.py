@@ -148,6 +148,9 @@ def _misread_members(own: list[_Use], other: list[_Use]) -> Iterator[str]:
     for ours, theirs in _same_shapes(own, other):
         their_values = {name: value for value, names in theirs.members.items() for name in names}
         for value, names in ours.members.items():
+            others = theirs.members.get(value)
+            if others and (names[0] in others or others[0] in names):
+                continue  # the same member; only an alias such as `LATEST` may have moved
             for name in names:
                 moved_to = their_values.get(name, value)
                 if moved_to != value and (value in theirs.members or moved_to in ours.members):

@@ -91,6 +91,16 @@ async def test_a_change_that_confuses_no_members_refuses_nothing(world, members)
 
 
 @once
+async def test_an_alias_that_moves_to_another_member_refuses_nothing(world):
+    deploys = Deploys(world, "")
+    versions = ({"USER": 1, "ADMIN": 2, "DEFAULT": value} for value in (1, 2))
+    old, new = [
+        await deploys.start(HEAD.format(name="Role", members=it) + GRANT) for it in versions
+    ]
+    assert await on(new, new.grant.at(old.node.name, 1, new.Role.DEFAULT)) == "ADMIN"
+
+
+@once
 async def test_an_enum_that_is_not_sent_refuses_nothing(world):
     body = "@app.function()\nasync def use(it: Session) -> int: return 1"
     old, new = await two_versions(world, body)

@@ -1,5 +1,7 @@
 """A dataclass's setters run again in the receiver, and must not change what was sent."""
 
+import itertools
+import math
 from dataclasses import dataclass
 
 import pytest
@@ -78,6 +80,22 @@ def test_a_setter_that_leaves_the_value_equal_passes(annotation, setter, getter,
     # Now the receiver must restore the field, by its setter.
     kind.__init__ = lambda self, count, it: vars(self).update(count=count, _it=annotation())
     assert copy_of(item, private) == item or value != value
+
+
+@in_calls_and_entries
+def test_a_computed_field_may_have_another_value_when_it_arrives(private):
+    days = itertools.count()
+    item = with_setter(int, None)
+    item.it = property(lambda _: next(days), lambda *_: None)
+    assert copy_of(item(3, 0), private).count == 3
+
+
+def test_a_setter_may_round_a_float():
+    kind = with_setter(float, lambda _, degrees: math.radians(degrees), math.degrees)
+    for number in range(100):
+        item = kind(0, 0.0)
+        item._it = number / 7
+        assert copy_of(item, True).it == pytest.approx(item.it)
 
 
 PRICE = """from dataclasses import dataclass

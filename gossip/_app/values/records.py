@@ -13,6 +13,7 @@ from __future__ import annotations
 import dataclasses
 import inspect
 import logging
+import math
 from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -74,13 +75,28 @@ def keeping_fields(
 
 
 def _require_unchanged(instance: object, name: str, field: Converter, data: bytes) -> None:
-    """Equal sets may have different encodings, and a NaN does not equal its copy."""
+    """Equal sets may have different encodings, and a NaN does not equal its copy. A setter that
+    converts units may round a float."""
     now = getattr(instance, name, _MISSING)
-    if _encoding(field, now) != data and (now == field.decode_leniently(data)) is not True:
+    if _encoding(field, now) == data:
+        return
+    sent = field.decode_leniently(data)
+    is_rounded = type(now) is type(sent) is float and math.isclose(now, sent)
+    if not ((now == sent) is True or is_rounded or _is_computed(type(instance), name, sent)):
         raise TypeError(
             f"a setter changes {type(instance).__name__}.{name} each time that it arrives. Declare "
             "the attribute that holds the value as the field, instead of the property"
         )
+
+
+def _is_computed(kind: type, name: str, value: object) -> bool:
+    """Whether the field's setter keeps nothing, as for an age that follows from a date."""
+    blank: object = object.__new__(kind)
+    try:
+        object.__setattr__(blank, name, value)
+    except Exception:  # the setter needs the other fields
+        return False
+    return object.__getstate__(blank) is None
 
 
 def _has_setter(kind: type, name: str) -> bool:

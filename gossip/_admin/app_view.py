@@ -14,15 +14,13 @@ from gossip._admin.app_rates import Counters, recent_rates
 from gossip._admin.app_summary import summarize
 from gossip._admin.connectivity import ask_for_reports, examine
 from gossip._admin.context import AdminContext
-from gossip._admin.doctor import LEVELS, diagnose
+from gossip._admin.doctor import diagnose
 from gossip._admin.redaction import redacted, redacted_worker
 from gossip._admin.workers import Worker, app_digest, app_digests, runs_app
 from gossip._io.randomness import rng
 from gossip._io.timeouts import wait_at_most
 from gossip._util.jsonable import to_jsonable
-from gossip._util.problem_codes import WORKER_FAILURES, WORKER_NOTES, WORKER_WARNINGS
-
-_OF_WORKERS = {"blocked", *WORKER_FAILURES, *WORKER_WARNINGS, *WORKER_NOTES}
+from gossip._util.problem_codes import LEVELS, Scope, has_scope
 
 
 async def _ask(node: gossip.Node, members: Sequence[gossip.Member]) -> list[Worker]:
@@ -71,7 +69,10 @@ async def checkup(context: AdminContext) -> dict[str, Any]:
     summaries = summarize(workers, None, None)
     # The doctor has a finding for each worker, where a summary has one for all with that problem.
     grouped = {
-        it["text"]: it for app in summaries for it in app["findings"] if it["code"] in _OF_WORKERS
+        it["text"]: it
+        for app in summaries
+        for it in app["findings"]
+        if has_scope(it["code"], Scope.WORKER, Scope.APP, Scope.JOB)
     }
     skipped = {"members", *(each["code"] for each in grouped.values())}
     diagnosed = diagnose(replace(found, problems=(*problems,)))

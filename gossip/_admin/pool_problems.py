@@ -13,6 +13,7 @@ import gossip
 from gossip import _internal
 from gossip._admin.why import format_time
 from gossip._io.tcp_probe import probe_tcp
+from gossip._util.problem_codes import Scope, has_scope
 
 RESOLVED_AFTER_SECONDS = 600.0
 """A node with a mismatched key, label or kind retries its join far more often than this. So a
@@ -27,7 +28,6 @@ _RESOLVED_TEXTS = {
     "kind": "another kind of member at {}",
     "name": "two nodes were called {}",
 }
-_MISMATCH_CODES = "key", "label", "kind"
 _NAMES_MAX = 5
 
 
@@ -40,7 +40,9 @@ async def pool_problems(node: gossip.Node) -> Sequence[gossip.Problem]:
     resolved |= {
         each
         for each in noticed
-        if each.code in _MISMATCH_CODES and _is_mismatch_resolved(node, each, now)
+        if has_scope(each.code, Scope.MISMATCH)
+        and each not in names
+        and _is_mismatch_resolved(node, each, now)
     }
     current = [
         _as_resolved(problem, now) if problem in resolved else problem for problem in noticed
@@ -60,12 +62,8 @@ def _as_resolved(problem: gossip.Problem, now: float) -> gossip.Problem:
 
 
 async def _is_conflict_resolved(node: gossip.Node, problem: gossip.Problem) -> bool:
-    """Whether a name conflict is resolved, because one of the two nodes is gone or renamed.
-
-    The two addresses are parsed from the problem's text. They have no field of their own, because
-    the client of 0.13.0 rejects a `Problem` with an extra field.
-    """
-    addresses = {gossip.Address.parse(word) for word in problem.text.split() if ":" in word}
+    """Whether a name conflict is resolved, because one of the two nodes is gone or renamed."""
+    addresses = {*map(gossip.Address.parse, problem.addresses)}
     addresses.discard(node.address)  # behind NAT a node may not reach itself
     if any(each.address in addresses for each in node.alive() if each.name != problem.where):
         return True

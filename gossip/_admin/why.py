@@ -86,8 +86,8 @@ async def _probe(node: gossip.Node, member: gossip.Member | None) -> tuple[str, 
         error, response = await remote_probe.request(member.address, keys, label, "ping", ping)
         reason = error or remote_probe.error_in(response)
         kind, detail = (
-            ("hangs", reason)
-            if reason.startswith(remote_probe.NO_RESPONSE)
+            ("hangs", str(reason))
+            if isinstance(reason, remote_probe.NoResponse)
             else ("misfit", remedy(reason) or "")
         )
     elif outcome != "refused" and node.isolated:
@@ -176,8 +176,9 @@ def explain(name: str, why: Why, now: float, lost: str = "") -> str:
             "lasts."
         )
     if status == "alive" and cut_off:
-        path = "the packet connection" if "over TCP" in cut_off[-1].detail else "UDP"
-        return f"It runs, but {path} between it and {cut_off[-1].by} fails: gossip doctor there."
+        return (
+            f"It runs, but {cut_off[-1].by} finds that {cut_off[-1].detail}: gossip doctor there."
+        )
     if status == "alive":
         return ALIVE + (" It refuted the claims about it." if refuted else "")
     if why.called == "refused":

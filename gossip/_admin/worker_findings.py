@@ -7,18 +7,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from statistics import median_high, median_low
 
-from gossip._admin.doctor import CLOCK_WARNS, Finding, clock_finding, problem_findings
+from gossip._admin.doctor import CLOCK_WARNS, Finding, clock_finding, problem_finding
 from gossip._admin.pool_problems import RESOLVED_AFTER_SECONDS
-from gossip._admin.reports import Checkup
-from gossip._admin.workers import JOB_CODES, Worker, shared_problems
+from gossip._admin.workers import Worker, shared_problems
+from gossip._util.problem_codes import Scope, has_scope
 from gossip._util.text import listed, printable
 from gossip.evidence import Problem
 from gossip.members import Member
-
-_SHARED_LEVELS = {"job": "FAIL", "task-ended": "NOTE"}
-
-_MAY_BE_OVER = "key", "label", "kind", "name"
-"""A node keeps these problems for an hour, and only an agent checks whether they still exist."""
 
 
 def reported_findings(
@@ -34,7 +29,7 @@ def reported_findings(
 
     def is_news(problem: Problem) -> bool:
         is_known = problem.code == "tcp" and problem.where in unreachable
-        return problem.code not in JOB_CODES and not is_known and wanted(problem)
+        return not has_scope(problem.code, Scope.JOB) and not is_known and wanted(problem)
 
     reporters: dict[Finding, list[str]] = {}
     # Blocked workers come first, because they cause problems in the others.
@@ -48,9 +43,9 @@ def reported_findings(
     # Waiting keys and late jobs come last, because most other faults also cause them.
     found.sort(key=lambda each: each.code == "owner")
     shared = [
-        Finding(it.code, printable(it.text), level=_SHARED_LEVELS.get(it.code, "WARN"), workers=at)
+        replace(worded, text=printable(worded.text), workers=at)
         for it, at in shared_problems(workers)
-        if wanted(it)
+        if wanted(it) and (worded := problem_finding(it))
     ]
     return [*_clock_findings(workers), *found, *shared]
 
@@ -77,16 +72,18 @@ def _typical(ahead: Collection[float]) -> float:
 
 def _findings_of(member: Member, problems: Iterable[Problem]) -> list[Finding]:
     since = time.time() - RESOLVED_AFTER_SECONDS
-    current = tuple(each for each in problems if each.code not in _MAY_BE_OVER or each.at > since)
-    checkup = Checkup(member.name, member.address, True, 0, 0, (), current)
-    found = [
-        replace(each, level="WARN") if each.code in _MAY_BE_OVER else each
-        for each in problem_findings(checkup, is_agent=False)
-    ]
-    # Report an `advertise` problem only if it is about this node's own address. A problem about
-    # another node's address may be stale: it is not cleared when that address works again.
-    own = [each for each in current if (each.code, each.where) == ("advertise", member.name)]
-    return [*(Finding(each.code, each.text) for each in own), *found]
+    found: list[Finding] = []
+    for problem in problems:
+        finding = problem_finding(problem, member.name)
+        # A problem about another node's address may be stale: it is not cleared when that address
+        # works again.
+        if (problem.code, problem.where) == ("advertise", member.name):
+            found.insert(0, Finding(problem.code, problem.text))
+        elif finding and not has_scope(problem.code, Scope.MISMATCH):
+            found.append(finding)
+        elif finding and problem.at > since:
+            found.append(replace(finding, level="WARN"))
+    return found
 
 
 def unconnected_text(names: Sequence[str]) -> str:

@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary
 from gossip._store import limits
 from gossip._store.engine import Engine
 from gossip._store.location import full_space
-from gossip._store.rows import Get, Row, StoreError, Swap, Unreachable
+from gossip._store.rows import DiskFull, Get, Row, StoreError, Swap, Unreachable
 from gossip._store.runner import Done
 from gossip._store.session import Request, Session
 
@@ -98,7 +98,7 @@ class ModelEngine(Engine):
     def swap(self, swaps: Sequence[Swap]) -> list[bool]:
         fault = self._require_up()
         if fault == "full" and any(each.new for each in swaps):
-            raise StoreError("its disk is full")
+            raise DiskFull("its disk is full")
         written = [*map(self._model.apply, swaps)]
         if fault == "lose_answers":
             raise StoreError("the connection was lost")

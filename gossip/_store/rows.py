@@ -24,6 +24,10 @@ class Cancelled(Unreachable):
     """A statement was cancelled. Its writes may be visible, although no standby has them."""
 
 
+class DiskFull(StoreError):
+    """The store has no room for a write."""
+
+
 class Damaged(StoreError):
     """A part of the store cannot be read. Other requests may still succeed."""
 

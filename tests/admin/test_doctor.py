@@ -9,7 +9,7 @@ import json
 import re
 import resource
 import socket
-from dataclasses import replace
+from dataclasses import astuple, replace
 
 import pytest
 from click.testing import CliRunner
@@ -19,6 +19,7 @@ from gossip._admin import file_problems
 from gossip._admin.doctor import diagnose, summary, unchecked_codes
 from gossip._admin.why import explain
 from gossip._runtime.diagnostics import remote_probe
+from gossip._runtime.diagnostics.report_request import decode_problem
 from gossip._serf.tags import encode_tags
 from gossip.cli._output import Output
 from gossip.cli.doctor import report
@@ -79,7 +80,7 @@ def test_the_line_to_run_opens_the_path_at_the_right_end() -> None:
 
 
 def test_no_firewall_is_blamed_for_a_worker_that_is_stopped() -> None:
-    blocked = gossip.Problem(0.0, "blocked", "", "db-2: it accepts the connection, but ...")
+    blocked = gossip.Problem(0.0, "blocked", "", "it does not answer", worker="db-2")
     paths = [Path(name, DB, False, True, True) for name in ("db-2", "db")]
     found = diagnose(examined(FINE, *paths, problems=(blocked,)))
     assert [(each.code, each.at) for each in found] == [("udp-out", "db"), ("blocked", "")]
@@ -244,10 +245,33 @@ def test_narrow_paths_and_wrong_clocks_are_warnings() -> None:
     assert here.text == "the clock of web-1 is 7200 s behind"
 
 
-@pytest.mark.parametrize(("text", "level"), [("ends on", "WARN"), ("ended on", "FAIL")])
-def test_a_certificate_is_a_failure_once_it_has_ended(text: str, level: str) -> None:
-    (found,) = diagnose(examined(problems=(gossip.Problem(0.0, "cert", "CN=a", text),)))
-    assert found.level == level
+@pytest.mark.parametrize(
+    ("variant", "level", "start"),
+    [
+        ("http", "WARN", "the HTTP certificate, CN=a, ended"),
+        ("http-expired", "FAIL", "the HTTP certificate, CN=a, ended"),
+        ("expired", "FAIL", "CN=a ended"),
+        ("", "WARN", "CN=a ended"),
+        ("of a later release", "WARN", "CN=a ended"),
+    ],
+)
+def test_the_variant_of_a_problem_decides_its_finding_and_not_its_text(variant, level, start):
+    problem = gossip.Problem(0.0, "cert", "CN=a", "ended", variant=variant)
+    (found,) = diagnose(examined(problems=(problem,)))
+    assert (found.level, found.text.partition(":")[0]) == (level, start)
+
+
+def test_a_problem_is_read_from_a_sender_with_fewer_fields_or_more() -> None:
+    whole = gossip.Problem(1.0, "name", "a", "text", 2, "variant", ("10.0.0.1:1",), "worker")
+    row = json.loads(json.dumps(astuple(whole)))
+    assert decode_problem(row) == decode_problem([*row, "more"]) == whole
+    assert decode_problem(row[:5]).as_dict() == {
+        "at": 1.0,
+        "code": "name",
+        "where": "a",
+        "text": "text",
+        "times": 2,
+    }
 
 
 @pytest.mark.parametrize(

@@ -144,7 +144,7 @@ def why(
         (why("left", "suspected", "failed", "left"), "Somebody forced it out"),
         (why("alive", *["suspected", "refuted"] * 3), "It answers, but late"),
         (why("alive", "suspected", "refuted"), "It is alive. It refuted"),
-        (why("alive", "blocked"), "It runs, but UDP between it and web-7 fails"),
+        (why("alive", "blocked"), "It runs, but web-7 finds that"),
         (why("failed", "elsewhere", "failed", called="connected"), "It runs, but "),
         (why("failed", "failed", "isolated", called="no answer in 3 s"), "The cause is unknown: "),
         (why("failed", "failed", health=3), "web-7, who accuses it, is itself in trouble"),
@@ -201,4 +201,4 @@ def test_a_path_that_carries_packets_over_tcp_is_not_called_udp() -> None:
         known.facts[0], detail="packets over TCP between them fail, while others reach it"
     )
     verdict = explain("db-3", replace(known, facts=(fact,)), NOW)
-    assert verdict.startswith("It runs, but the packet connection between it and web-7 fails")
+    assert verdict.startswith("It runs, but web-7 finds that packets over TCP between them")

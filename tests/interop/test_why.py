@@ -36,7 +36,7 @@ async def test_each_fault_of_a_member_has_its_explanation() -> None:
             await here.said("UDP packets to there-1", "fail")
             assert "no other member reaches it" in await verdict(here, "there-1")
             cable.pass_on("there")
-            assert "UDP between it and here-1 fails" in await verdict(here, "there-1")
+            assert "here-1 finds that UDP between them fails" in await verdict(here, "there-1")
 
             for _ in range(3):
                 there.process.send_signal(signal.SIGSTOP)

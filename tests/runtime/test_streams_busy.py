@@ -110,7 +110,7 @@ def test_a_message_that_a_blocked_program_has_no_room_for_is_refused():
 def test_a_request_for_a_report_finds_that_the_loop_is_blocked():
     with (
         resting(a := serf_node("a", driver="thread")),
-        pytest.raises(gossip.RequestError, match=remote_probe.NO_RESPONSE),
+        pytest.raises(remote_probe.NoResponseError),
     ):
         elsewhere(remote_probe.report_at(a.address, [], "", 0.1))
 

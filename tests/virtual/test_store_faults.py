@@ -8,7 +8,7 @@ import gossip
 import gossip.sim
 from gossip._store import limits
 from gossip._store.model import model_at
-from gossip._store.rows import Conflict, StoreError
+from gossip._store.rows import Conflict, DiskFull, StoreError
 from tests.support.store_suite import Stores, outcomes
 
 URL = "postgresql://site:s3cret@db/site"
@@ -52,7 +52,7 @@ async def test_a_store_that_fails_now_and_then_does_not_flood_the_log(world, cap
             model_at(URL).heal()
             await store.swap("s", b"%d" % number, 0, b"")
             model_at(URL).fail("full")
-            assert await outcomes(store.swap("s", b"large", 0, b"")) == [StoreError]
+            assert await outcomes(store.swap("s", b"large", 0, b"")) == [DiskFull]
         await asyncio.sleep(12)
     assert [each.levelname for each in caplog.records] == ["ERROR", "WARNING", "ERROR"]
 
@@ -66,7 +66,7 @@ async def test_the_status_counts_conflicts_and_errors_separately(world):
         assert await outcomes(store.swap("s", b"k", 0, b"second")) == [Conflict]
         model_at(URL).fail("full")
         writes = [store.swap("s", key, 0, b"") for key in (b"a", b"b")]
-        assert await outcomes(*writes) == [StoreError, StoreError]
+        assert await outcomes(*writes) == [DiskFull, DiskFull]
         added = [store.status()[name] - before[name] for name in ("writes", "conflicts", "errors")]
         assert added == [0, 1, 2]
 

@@ -65,7 +65,7 @@ class PathProbe:
     async def answers(self, member: Member) -> bool:
         """Whether the member answers a TCP ping, or at least accepts the connection."""
         error = await self.tcp_error(member.address, member.name, _ANSWER_SECONDS)
-        return not error or error.startswith(remote_probe.NO_RESPONSE)
+        return not error or isinstance(error, remote_probe.NoResponse)
 
     async def would_lose_members(self, host: str) -> bool:
         """Whether advertising `host` would cut off a machine that can reach the current address."""

@@ -35,7 +35,16 @@ class Problems:
         self.sources: tuple[Callable[[], Iterable[Problem]], ...] = ()
         self._known: dict[tuple[str, str], tuple[Problem, Callable[[], bool]]] = {}
 
-    def note(self, code: str, where: str, text: str, is_refuted: Callable[[], bool] = bool) -> None:
+    def note(
+        self,
+        code: str,
+        where: str,
+        text: str,
+        is_refuted: Callable[[], bool] = bool,
+        *,
+        variant: str = "",
+        addresses: tuple[str, ...] = (),
+    ) -> None:
         """Records a problem. A repeat with the same `code` and `where` increments its count.
 
         is_refuted: returns whether the diagnosis has turned out wrong. Any thread may call it.
@@ -43,7 +52,8 @@ class Problems:
         times = 1 if (known := self._recent(code, where)) is None else known.times + 1
         problems = self._known.copy()  # other threads may be reading it
         problems.pop((code, where), None)
-        problems[code, where] = Problem(time.time(), code, where, text, times), is_refuted
+        problem = Problem(time.time(), code, where, text, times, variant, addresses)
+        problems[code, where] = problem, is_refuted
         if len(problems) > limits.PROBLEMS_MAX:
             del problems[next(iter(problems))]
         self._known = problems

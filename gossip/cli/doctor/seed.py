@@ -11,11 +11,16 @@ from gossip._runtime.diagnostics import remote_probe
 from gossip.members import Address
 
 PACKET_SIZE = 1400
-NO_NODE = "something else answers there"
 
 
 CODES = ("tcp-out", "no-node", "label", "key", "udp-out", "mtu")
 """The checks in the order in which they run. The first failure skips the rest."""
+
+
+class NoNode(str):
+    """The result of a TCP ping that another kind of server has answered."""
+
+    __slots__ = ()
 
 
 def checks_run(found: Sequence[Finding]) -> dict[str, bool]:
@@ -70,9 +75,9 @@ def interpret(
         else:
             text += "it may have a label, so give --label; or it is not a gossip node"
         yield Finding("label", text)
-    elif response.startswith(NO_NODE):
+    elif isinstance(response, NoNode):
         yield Finding("no-node", f"{response}; a seed is the address of a gossip node")
-    elif response.startswith(remote_probe.NO_RESPONSE):
+    elif isinstance(response, remote_probe.NoResponse):
         causes = "it hangs, is out of file descriptors, or is not a gossip node"
         yield Finding("no-node", f"{response}: {causes}")
     elif response != "ack":
@@ -93,4 +98,4 @@ async def tcp_ping(address: Address, keys: Sequence[bytes], label: str) -> str:
     if error or response.get("type_name") == "ackResp":
         return error or "ack"
     reason = remote_probe.error_in(response)
-    return reason if "crypt" in reason else f"{NO_NODE}: {reason}"
+    return reason if "crypt" in reason else NoNode(f"something else answers there: {reason}")

@@ -15,6 +15,10 @@ from gossip._runtime.diagnostics.report_request import AppReport, Fields, Report
 NEW_SECONDS = 10.0
 """All that a worker has counted is recent if it is this young. Others need an earlier report."""
 
+_OF_CALLS = "calls_total", "errors_total", "call_seconds"
+_OF_TIMERS = "runs_total", "exceptions_total", "run_seconds"
+"""A function with `due` has no caller, so only its runs are counted."""
+
 Counters: TypeAlias = dict[str, Report | None]
 """The last report of each worker that was asked; None if it has sent none yet."""
 
@@ -53,10 +57,11 @@ def _changes(earlier: AppReport | None, now: AppReport) -> dict[str, Fields]:
     for name, fields in now.declared.get("function", {}).items():
         old = earlier.declared.get("function", {}).get(name, {}) if earlier else {}
         growth = _growth(old, fields)
+        calls, errors, took = _OF_TIMERS if "due_entries" in fields else _OF_CALLS
         found[name] = {
-            "calls": growth.get("calls_total", 0) / seconds,
-            "errors": growth.get("errors_total", 0) / seconds,
-            "call_seconds": _growth(old.get("call_seconds"), fields.get("call_seconds")),
+            "calls": growth.get(calls, 0) / seconds,
+            "errors": growth.get(errors, 0) / seconds,
+            "call_seconds": _growth(old.get(took), fields.get(took)),
         }
     return found
 

@@ -4,45 +4,75 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
 import gossip
 from gossip._admin import limits
+from gossip._admin.app_health import app_health
 from gossip._admin.app_rates import Counters, recent_rates
 from gossip._admin.app_summary import summarize
 from gossip._admin.connectivity import ask_for_reports, examine
 from gossip._admin.context import AdminContext
 from gossip._admin.doctor import diagnose
 from gossip._admin.redaction import redacted, redacted_worker
+from gossip._admin.reports import status_of
 from gossip._admin.workers import Worker, app_digest, app_digests, runs_app
 from gossip._io.randomness import rng
+from gossip._io.socket_owner import find_listening_process
 from gossip._io.timeouts import wait_at_most
 from gossip._util.jsonable import to_jsonable
 from gossip._util.problem_codes import LEVELS, Scope, has_scope
 
 
-async def _ask(node: gossip.Node, members: Sequence[gossip.Member]) -> list[Worker]:
+async def _ask(context: AdminContext, members: Sequence[gossip.Member]) -> list[Worker]:
     """Leaves out the workers that did not answer because they have left meanwhile."""
+    node = context.node
     workers = await ask_for_reports(node, members)
+    names = (name for each in workers if each.report for name in each.report.apps)
+    context.app_names.update({app_digest(name): name for name in names})
     staying = {each.name for each in node.members() if each.status not in ("leaving", "left")}
     return [redacted_worker(it) for it in workers if it.report or it.member.name in staying]
 
 
-async def apps(node: gossip.Node, counters: Counters) -> list[dict[str, Any]]:
-    """Returns the summary of each app. Its functions have their rates since the last call with
-    these `counters`, in place of their rows for each worker."""
-    members = [*filter(runs_app, node.members())]
+def _workers(node: gossip.Node) -> list[gossip.Member]:
+    """The members that belong to apps. One that has failed does so for `FAILED_WARNS_SECONDS`, and
+    for as long as its app has no other."""
+    members = [each for each in node.members() if each.status != "left" and runs_app(each)]
+    served = {it for each in members if each.status != "failed" for it in app_digests(each)}
     since = time.monotonic() - limits.FAILED_WARNS_SECONDS
-    workers = {it.name: Worker(it) for it in members if it.status == "failed" and it.since > since}
-    asked = await _ask(node, [each for each in members if each.status not in ("failed", "left")])
-    workers |= {each.member.name: each for each in asked}
+    return [
+        each
+        for each in members
+        if each.status != "failed" or each.since > since or not app_digests(each) <= served
+    ]
+
+
+async def _with_pid(worker: Worker, counters: Counters) -> Worker:
+    """A worker that sends no report has the process of its last one, or the one at its port."""
+    if worker.report:
+        return worker
+    if last := counters.get(worker.member.name):
+        return replace(worker, pid=last.pid)
+    pid = await asyncio.to_thread(find_listening_process, worker.member.address)
+    return replace(worker, pid=pid)
+
+
+async def apps(context: AdminContext, counters: Counters) -> list[dict[str, Any]]:
+    """Returns the summary of each app, with its `level`. Its functions have their rates since the
+    last call with these `counters`, in place of their rows for each worker."""
+    members = _workers(context.node)
+    workers = {each.name: Worker(each) for each in members if each.status == "failed"}
+    asked = await _ask(context, [each for each in members if each.status != "failed"])
+    workers |= {each.member.name: await _with_pid(each, counters) for each in asked}
     rates = recent_rates(asked, counters)
-    found = summarize([*workers.values()], None, None)
+    found = summarize([*workers.values()], None, None, context.app_names.values())
     for app in found:
+        app["level"] = app_health(_statuses(app), app["findings"])["level"]
         for function in app["functions"]:
             del function["workers"]
+            function["failures"] = function["exceptions" if "due_entries" in function else "errors"]
             function["recent"] = rates.get((app["name"], function["name"]))
         for store in app["stores"]:
             store["fails"] = bool(store.pop("error"))
@@ -53,12 +83,12 @@ async def apps(node: gossip.Node, counters: Counters) -> list[dict[str, Any]]:
 
 
 async def checkup(context: AdminContext) -> dict[str, Any]:
-    """Returns the findings of `gossip doctor`, and the worst finding of each app. Both leave out
-    failed members, of which the page has newer data."""
+    """Returns the findings of `gossip doctor`, and what `overview` needs of each app. The findings
+    leave out failed members, of which the page has newer data."""
     workers: list[Worker] = []
 
-    async def ask(node: gossip.Node, members: Sequence[gossip.Member]) -> list[Worker]:
-        workers.extend(asked := await _ask(node, members))
+    async def ask(_: gossip.Node, members: Sequence[gossip.Member]) -> list[Worker]:
+        workers.extend(asked := await _ask(context, members))
         return asked
 
     found = await examine(context, [], ask)
@@ -66,7 +96,7 @@ async def checkup(context: AdminContext) -> dict[str, Any]:
     problems = (
         redacted(it) if (it.code, it.where, it.text) in own else it for it in found.problems
     )
-    summaries = summarize(workers, None, None)
+    summaries = summarize(workers, None, None, context.app_names.values())
     # The doctor has a finding for each worker, where a summary has one for all with that problem.
     grouped = {
         it["text"]: it
@@ -79,34 +109,58 @@ async def checkup(context: AdminContext) -> dict[str, Any]:
     findings = [*(it.as_dict() for it in diagnosed if it.code not in skipped), *grouped.values()]
     return {
         "findings": sorted(findings, key=lambda each: LEVELS.index(each["level"])),
-        "apps": [*map(_health, summaries)],
+        "apps": {each["name"]: _checked(each) for each in summaries},
     }
 
 
-def _health(app: dict[str, Any]) -> dict[str, Any]:
-    faults = [it for it in app["findings"] if it["level"] != "NOTE" and it["code"] != "members"]
-    return {
-        "name": app["name"],
-        "level": faults[0]["level"] if faults else None,
-        "text": faults[0]["text"] if faults else None,
-        "workers": sorted({name for each in faults for name in each.get("workers", ())}),
-    }
+def _statuses(app: dict[str, Any]) -> dict[str, str]:
+    return {each["name"]: each["status"] for each in app["workers"]}
 
 
-async def by_member(node: gossip.Node, names: dict[str, str]) -> dict[str, list[str | None]]:
-    """Returns the apps of each member that has any, with None for a name that is unknown.
+def _checked(app: dict[str, Any]) -> dict[str, Any]:
+    totals = {it: sum(each[it] for each in app["functions"]) for it in ("errors", "exceptions")}
+    return {"statuses": _statuses(app), "findings": app["findings"], "totals": totals}
 
-    names: those of apps by their digests. One worker is asked for each digest that is missing.
+
+def overview(context: AdminContext, checked: Mapping[str | None, Any]) -> list[dict[str, Any]]:
+    """Returns the `app_health` of each app, the worst first. It asks no worker.
+
+    checked: the `apps` of the last `checkup`. The list of members is newer, and overrides them.
     """
-    members = [*filter(runs_app, node.members())]
+    members: dict[str | None, dict[str, str]] = {}
+    for member in _workers(context.node):
+        for name in _apps_of(context, member):
+            members.setdefault(name, {})[member.name] = status_of(member)
+    found = []
+    for name, statuses in members.items():
+        last = checked.get(name, {"statuses": {}, "findings": [], "totals": {}})
+        for worker, status in last["statuses"].items():
+            if statuses.get(worker) == "alive" or (worker in statuses and status == "blocked"):
+                statuses[worker] = status
+        health = app_health(statuses, last["findings"])
+        health["workers"] = to_jsonable(health["workers"])
+        found.append({"name": name, "is_checked": name in checked, **health, **last["totals"]})
+    return sorted(found, key=lambda it: ([*LEVELS, None].index(it["level"]), it["name"] or ""))
+
+
+def _apps_of(context: AdminContext, member: gossip.Member) -> list[str | None]:
+    return [*map(context.app_names.get, sorted(app_digests(member)))]
+
+
+async def by_member(context: AdminContext) -> dict[str, list[str | None]]:
+    """Returns the apps of each member that has any, with None for a name that is unknown."""
+    members = filter(runs_app, context.node.members())
+    return {to_jsonable(each.name): _apps_of(context, each) for each in members}
+
+
+async def learn_names(context: AdminContext) -> bool:
+    """Asks one worker of each app whose name is unknown. Returns whether all names are known."""
+    members, names = context.node.members(), context.app_names
+    for digest in names.keys() - {it for each in members for it in app_digests(each)}:
+        del names[digest]
     live = [each for each in members if each.status == "alive"]
     workers = {it: each for each in rng.sample(live, len(live)) for it in app_digests(each)}
-
-    async def learn(member: gossip.Member) -> None:
-        worker, *_ = await ask_for_reports(node, [member])
-        if worker.report:
-            names.update({app_digest(name): name for name in worker.report.apps})
-
     asked = {each.name: each for digest, each in workers.items() if digest not in names}
-    await wait_at_most(limits.APP_NAME_SECONDS, asyncio.gather(*map(learn, asked.values())))
-    return {to_jsonable(it.name): [*map(names.get, sorted(app_digests(it)))] for it in members}
+    requests = (_ask(context, [each]) for each in asked.values())
+    await wait_at_most(limits.APP_NAME_SECONDS, asyncio.gather(*requests))
+    return workers.keys() <= names.keys()

@@ -124,8 +124,10 @@ def timeline(name: str, why: Why, now: float) -> list[tuple[float, str, str]]:
     if why.called:
         outcome = {"refused": "connection refused", "connected": "it answers"}
         rows.append((now, "", f"TCP: {outcome.get(why.called, why.called)}"))
-    rows += [(now, by, "accused it; its reasons are in its own log") for by in why.silent]
-    return rows
+    accused = {fact.by: fact.at for fact in why.facts}
+    text = "accused it; its reasons are in its own log"
+    rows += [(accused[by], by, text) for by in why.silent if by in accused]
+    return sorted(rows, key=lambda row: row[0])
 
 
 def describe_fact(fact: Fact) -> str:

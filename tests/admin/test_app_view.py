@@ -40,6 +40,15 @@ def test_rates_and_latency_cover_only_the_time_since_the_last_report():
     assert (rates["calls"], rates["errors"], rates["mean"], rates["p99"]) == (5, 2, 0.5, 1)
 
 
+def test_a_timer_has_the_rates_of_its_runs():
+    def timer(uptime, runs, exceptions):
+        fields = {"due_entries": 1, "runs_total": runs, "exceptions_total": exceptions}
+        app = AppReport("serving", [], [], {"function": {"f": fields}}, {}, uptime)
+        return [Worker(member("a"), Report("host", 1, "1", [], {}, {"site": app}))]
+
+    assert last_rates(timer(100, 5, 1), timer(102, 11, 3)) == {"calls": 3, "errors": 1}
+
+
 def test_a_deploy_neither_lowers_nor_inflates_the_rate():
     before = [reporting(name, 100, 5000) for name in ("stays", "leaves", "restarts")]
     after = (
@@ -76,7 +85,8 @@ async def test_the_page_gets_no_key_entry_or_text_of_an_exception(tmp_path):
         store.report_unreadable("entries/site/count", b"secret-row", "it is odd")
         store._on_failure(StoreError("the row secret-row is locked"))
         store.error = "the row secret-row is locked"
-        shown = [await app_view.apps(own, {}), await app_view.checkup(AdminContext(own))]
+        context = AdminContext(own)
+        shown = [await app_view.apps(context, {}), await app_view.checkup(context)]
     [app], checkup = shown
     for findings in app["findings"], checkup["findings"]:
         assert {it["code"] for it in findings} >= {

@@ -10,7 +10,7 @@ import pytest
 
 import gossip
 from gossip import Fact
-from gossip._admin.why import explain
+from gossip._admin.why import explain, timeline
 from gossip._core import encode_message
 from gossip._runtime.diagnostics import remote_probe
 from gossip.cli.why import is_healthy, report
@@ -40,7 +40,10 @@ async def test_who_suspected_whom_is_remembered_and_told() -> None:
             ("refuted", ""),
         ]
         async with Client(str(server.address)) as client:
-            assert (await client.why("db-1")).silent == ("web-7",)  # as of a Go member
+            found = await client.why("db-1")
+        assert found.silent == ("web-7",)  # as of a Go member
+        rows = timeline("db-1", found, now=0.0)
+        assert [at for at, by, _ in rows if by == "web-7"] == [found.facts[0].at] * 2
         assert own.why("web-1").facts == ()
         assert own.why("nobody") == gossip.Evidence(None, ())
 

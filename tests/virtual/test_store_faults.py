@@ -34,6 +34,7 @@ def test_a_failure_is_raised_reported_once_and_ends_by_itself(fault, text, is_ap
             await asyncio.sleep(30)
             [problem] = connect.problems.recent()
             assert (problem.code, problem.text) == ("store", store.status()["error"])
+            assert problem.variant == ("full" if fault == "full" else "")
             model_at(URL).heal()
             await asyncio.sleep(limits.STORE_SECONDS + 2)
             assert (connect.problems.recent(), store.error) == ((), None)

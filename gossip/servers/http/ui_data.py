@@ -4,22 +4,36 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import ChainMap
 from collections.abc import Sequence
+from contextlib import suppress
 from secrets import token_hex
 from typing import Any
 
+import gossip
+from gossip._admin import app_view
 from gossip._admin.context import AdminContext
+from gossip._io.randomness import rng
 from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.jsonable import to_jsonable
 from gossip.catalog import ANYTHING
+from gossip.events import InternalUpdate
 from gossip.servers.http.params import HTTPError
 from gossip.servers.http.ui_feed import FEED_EVENTS, UIFeed
-from gossip.servers.http.ui_readings import Readings
+from gossip.servers.http.ui_readings import Reading, Readings, Report
 from gossip.servers.http.ui_reports import REPORTS
-from gossip.servers.http.ui_state import UIState
+from gossip.servers.http.ui_state import Row, UIState
+from gossip.servers.http.ui_verdict import Known, verdict
 
 CATALOG_INTERVAL = 0.25
 """Minimum seconds between two updates of the tables from the catalog."""
+
+SYNC_SECONDS = 2.0
+"""How long the records of the pool may take to follow its members into the tables."""
+
+NAMES_PER_SECOND, NAMES_PAUSE_MAX = 100, 60.0
+"""All agents ask the first worker of a new app for its name. They spread their requests to about
+`NAMES_PER_SECOND`, and repeat a failed one after at most `NAMES_PAUSE_MAX` seconds."""
 
 QUICK_SECONDS = 0.1
 """How long a request waits for the reads that it has started. Most end within that time."""
@@ -33,12 +47,23 @@ class UIData:
         self._datacenter = datacenter
         self._run = token_hex(8)  # tells its versions from those before a restart
         self._state = UIState()
-        self._readings = Readings(admin, REPORTS)
+        self._reports = ChainMap({"verdict": Report(self._verdict, lambda _: 0.0)}, REPORTS)
+        self._readings = Readings(admin, self._reports)
+        self._started = time.time()
+        self._has_synced = False
+        self._has_peers = asyncio.Event()
+        self._members_changed = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
-        self.feed = UIFeed(self._state)
+        self.feed = UIFeed(self._state, self._is_news)
 
     def start(self) -> None:
-        follow = self._follow_members(), self._follow_services()
+        self._has_synced = self._has_pool()
+        follow = (
+            self._follow_members(),
+            self._follow_services(),
+            self._await_first_sync(),
+            self._learn_app_names(),
+        )
         self._tasks = [spawn(each) for each in follow]
 
     async def close(self) -> None:
@@ -53,7 +78,8 @@ class UIData:
             wanted: each `NAME:VERSION:ARGUMENT`, with the version that the browser has, if any.
         """
         parts = [each.split(":", 2) for each in wanted]
-        if len(parts) > len(REPORTS) or any(len(it) < 3 or it[0] not in REPORTS for it in parts):
+        reports = self._reports
+        if len(parts) > len(reports) or any(len(it) < 3 or it[0] not in reports for it in parts):
             raise HTTPError(400, "the page is of another release than its agent: reload it")
         asked = [(*self._readings.ask(name, argument), known) for name, known, argument in parts]
         if started := [each.task for each, is_new, _ in asked if is_new and each.task]:
@@ -69,6 +95,26 @@ class UIData:
             "reports": [each.as_json(known) for each, _, known in asked],
         }
 
+    async def _verdict(self, _: Reading) -> Row:
+        """Joins the doctor's last result with what the agent knows now."""
+        doctor, is_new = self._readings.ask("doctor", "")
+        if is_new and doctor.task:
+            await asyncio.wait([doctor.task], timeout=QUICK_SECONDS / 2)
+        checked, agent = doctor.result.get("value", {}), self._agent()
+        refused = self._readings.ask("refused", "")[0].result if agent["isolated"] else {}
+        known = Known(
+            agent,
+            members=self._state.rows("members"),
+            services=self._state.rows("services"),
+            nodes=self._state.rows("nodes"),
+            apps=app_view.overview(self._admin, checked.get("apps", {})),
+            findings=checked.get("findings", []),
+            checked_at=doctor.at if checked else None,
+            error=doctor.result.get("error", ""),
+            refused=refused.get("value"),
+        )
+        return verdict(known)
+
     def _agent(self) -> dict[str, Any]:
         node = self._admin.node
         return {
@@ -80,13 +126,48 @@ class UIData:
             "ready": self._admin.ready(),
             "not_synced": self._admin.not_synced(),
             "isolated": node.isolated,
+            "started": round(self._started),
             "now": round(time.time(), 1),
         }
 
     async def _follow_members(self) -> None:
-        async for event in self._admin.node.events(*FEED_EVENTS):
+        async for event in self._admin.node.events(*FEED_EVENTS, InternalUpdate):
             now = time.time()
             self.feed.apply_event(event, now, now - time.monotonic())
+            self._members_changed.set()
+            if len(self.feed.names) > 1:
+                self._has_peers.set()
+
+    def _has_pool(self) -> bool:
+        admin = self._admin
+        return len(admin.node.alive()) > 1 and admin.ready() and not admin.not_synced()
+
+    def _is_news(self, node: str) -> bool:
+        """Whether a join or a registration on this node has happened just now. Those that the first
+        sync brings can be of any age."""
+        is_own = node == to_jsonable(self._admin.node.name)
+        return self._has_synced or (is_own and self._admin.ready())
+
+    async def _await_first_sync(self) -> None:
+        await self._has_peers.wait()
+        with suppress(gossip.ClosedError):
+            while not self._has_synced:
+                has_pool = self._has_pool()
+                await asyncio.sleep(SYNC_SECONDS)
+                self._has_synced = has_pool
+
+    async def _learn_app_names(self) -> None:
+        """Runs without a page, too: once all workers of an app have failed, none can name it."""
+        pause: float | None = None
+        with suppress(gossip.ClosedError):
+            while True:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(pause):
+                        await self._members_changed.wait()
+                await asyncio.sleep(rng.random() * len(self.feed.names) / NAMES_PER_SECOND)
+                self._members_changed.clear()
+                is_complete = await app_view.learn_names(self._admin)
+                pause = None if is_complete else min(2 * (pause or 0.25), NAMES_PAUSE_MAX)
 
     async def _follow_services(self) -> None:
         services = self._admin.catalog

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any
@@ -41,7 +41,9 @@ class UIFeed:
     Times are in Unix seconds.
     """
 
-    def __init__(self, state: UIState) -> None:
+    def __init__(self, state: UIState, is_news: Callable[[str], bool] = lambda _: True) -> None:
+        """is_news: whether a join or a registration on the node of this name has just happened."""
+        self._is_news = is_news
         self.names: set[str] = set()  # member names, unescaped
         self._state = state
         self._recent: deque[_Item] = deque(maxlen=ITEMS_MAX)
@@ -72,7 +74,8 @@ class UIFeed:
                 self._add(now, kind, node=member.name, why=why)
             case gossip.MemberJoined(member):
                 self._update_member(member, started)
-                self._add(now, "joined", node=member.name)
+                if self._is_news(to_jsonable(member.name)):
+                    self._add(now, "joined", node=member.name)
             case gossip.MemberLeft(member):
                 self._update_member(member, started)
                 self._add(now, "left", node=member.name)
@@ -119,12 +122,14 @@ class UIFeed:
 
     def apply_catalog(self, catalog: Catalog, now: float) -> None:
         """Applies the catalog's changes since the last call."""
-        self._update_nodes(catalog)
+        self._update_nodes(catalog, now)
         before, self._indexes = self._indexes, catalog.indexes("service")
         if before is None:  # the initial state produces no feed items
             for name in self._indexes:
                 found = {_instance_key(each): each for each in catalog.find(name)}
-                self._put(name, found, {key: _to_json(each) for key, each in found.items()})
+                self._put(
+                    name, found, {key: _to_json(each, None, now) for key, each in found.items()}
+                )
             return
         for name in before.keys() - self._indexes.keys():
             self._update_service(name, {}, now)
@@ -133,14 +138,19 @@ class UIFeed:
                 name, {_instance_key(each): each for each in catalog.find(name)}, now
             )
 
-    def _update_nodes(self, catalog: Catalog) -> None:
+    def _update_nodes(self, catalog: Catalog, now: float) -> None:
         """Only an external node, and a node whose own checks do not pass, has a row."""
         before, self._node_indexes = self._node_indexes, catalog.indexes("node")
         for name in {name for name, _ in self._node_indexes.items() ^ before.items()}:
-            row = None
+            row, previous = None, self._state.get("nodes", to_jsonable(name))
             if (host := catalog.host(name)) is not None:
                 checks = catalog.checks_on(host)[len(host.own_checks) :]
-                problems = _problems([each for each in checks if not each.service_id])
+                own = [each for each in checks if not each.service_id]
+                problems = _problems(own, previous, now)
+                was_in_maintenance = _maintenance(previous["problems"] if previous else [])
+                check = _maintenance(problems)
+                if check and not was_in_maintenance and before and self._is_news(host.name):
+                    self._add(now, "maintenance", node=host.name, text=check["notes"])
                 external = None if host.port else host.address
                 if problems or external:
                     row = {
@@ -159,16 +169,15 @@ class UIFeed:
             if instances.get(key) == instance:  # the common case: this instance is unchanged
                 after[key] = previous
                 continue
-            after[key] = current = _to_json(instance)
-            if previous is None or previous["status"] != current["status"]:
+            after[key] = current = _to_json(instance, previous, now)
+            if previous is not None:
+                is_same = previous["status"] == current["status"]
+                current["since"] = previous["since"] if is_same else round(now)
+                if previous["own"] != current["own"]:  # a node failure has its own item
+                    self._add_check_result(now, current)
+            elif self._is_news(current["node"]):
                 current["since"] = round(now)
-            else:
-                current["since"] = previous["since"]
-            if previous is None:
                 self._add(now, "registered", current["name"], node=current["node"])
-            elif previous["own"] != current["own"]:  # a node failure has its own item
-                text = "".join(it["output"] or it["notes"] for it in current["problems"][:1])
-                self._add(now, current["own"], current["name"], node=current["node"], text=text)
         for key in before.keys() - after.keys():
             gone = before[key]
             member = self._state.get("members", gone["node"])
@@ -176,12 +185,19 @@ class UIFeed:
                 self._add(now, "deregistered", gone["name"], node=gone["node"])
         self._put(name, found, after)
 
+    def _add_check_result(self, now: float, instance: Row) -> None:
+        kind, checks = instance["own"], instance["problems"]
+        if check := _maintenance(checks):
+            kind, checks = "maintenance", [check]
+        text = "".join(each["output"] or each["notes"] for each in checks[:1])
+        self._add(now, kind, instance["name"], node=instance["node"], text=text)
+
     def _put(self, name: str, found: Mapping[str, Instance], rows: Mapping[str, Row]) -> None:
         if found:
             self._instances[name] = found
         else:
             self._instances.pop(name, None)
-        self._state.put("services", name, {"instances": rows} if rows else None)
+        self._state.put("services", name, _service(rows) if rows else None)
 
     # The activity feed.
 
@@ -248,7 +264,31 @@ def _instance_key(instance: Instance) -> str:
     return f"{to_jsonable(instance.node)}/{instance.id}"
 
 
-def _to_json(instance: Instance) -> Row:
+def _service(instances: Mapping[str, Row]) -> Row:
+    """A service has the status of its worst instance. Those that only warn are `up`."""
+    statuses = Counter(each["status"] for each in instances.values())
+    return {
+        "name": next(iter(instances.values()))["name"],
+        "status": next(each for each in ("critical", "warning", "passing") if statuses[each]),
+        "up": len(instances) - statuses["critical"],
+        "instances": instances,
+    }
+
+
+def _cut_off(instance: Instance, own: Health) -> str | None:
+    """The state of its member, if that is why it is down. The checks of a failed member are old."""
+    if instance.host.failed:
+        return "failed"
+    if instance.status is own:
+        return None
+    return "silent" if instance.host.silent else "unstable"
+
+
+def _maintenance(problems: Sequence[Row]) -> Row | None:
+    return next((each for each in problems if each["type"] == "maintenance"), None)
+
+
+def _to_json(instance: Instance, previous: Row | None, now: float) -> Row:
     """Returns an instance's row. `own` is its status ignoring a failure of its node."""
     own = instance.checks[len(instance.host.own_checks) :]
     return {
@@ -259,19 +299,28 @@ def _to_json(instance: Instance) -> Row:
         "tags": list(instance.tags),
         "status": str(instance.status),
         "own": str(worst(own)),
+        "cut_off": _cut_off(instance, worst(own)),
         "since": None,
-        "problems": _problems(own),
+        "problems": _problems(own, previous, now),
     }
 
 
-def _problems(checks: Sequence[Check]) -> list[Row]:
+def _problems(checks: Sequence[Check], previous: Row | None, now: float) -> list[Row]:
     """The checks that do not pass, the critical ones first. By default, all checks of a service
-    have the same name, so their IDs tell them apart."""
+    have the same name, so their IDs tell them apart.
+
+    `at` is when an output has arrived: one that keeps changing is replicated less and less often.
+    """
+    arrived = (
+        {(it["id"], it["output"]): it["at"] for it in previous["problems"]} if previous else {}
+    )
     names = Counter(each.name for each in checks)
     problems = [each for each in checks if each.status is not Health.PASSING]
     return [
         {
             "name": each.name if names[each.name] == 1 else f"{each.name} ({each.id})",
+            "id": each.id,
+            "at": arrived.get((each.id, each.output), round(now)),
             "type": each.type,
             "status": str(each.status),
             "output": each.output,

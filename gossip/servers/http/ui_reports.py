@@ -9,6 +9,7 @@ from typing import Any
 
 from gossip import _internal
 from gossip._admin import app_view, commands
+from gossip._admin.why import ALIVE
 from gossip._io.randomness import rng
 from gossip._io.tcp_probe import probe_tcp
 from gossip._util.jsonable import to_jsonable
@@ -20,6 +21,9 @@ DISTANCE_BATCH = 100
 DOCTOR_SECONDS, LARGE_DOCTOR_SECONDS, SMALL_POOL = 10.0, 60.0, 16
 """The doctor probes many members. So with more than `SMALL_POOL` live members, it runs only every
 `LARGE_DOCTOR_SECONDS`, unless they have changed."""
+
+LOSS_SECONDS = 2.0
+"""A small pool that has lost a member is examined again after this time."""
 
 APPS_SECONDS, WORKERS_PER_SECOND = 2.0, 50
 """The workers are asked every `APPS_SECONDS`, or less often if there are too many for that rate."""
@@ -55,8 +59,10 @@ async def _doctor(reading: Reading) -> Any:
 
 def _doctor_pause(reading: Reading) -> float:
     before = reading.memory.get("members", ())
-    is_quiet = len(before) > SMALL_POOL and before == _live_names(reading)
-    return LARGE_DOCTOR_SECONDS if is_quiet else DOCTOR_SECONDS
+    live = _live_names(reading)
+    if len(before) > SMALL_POOL:
+        return LARGE_DOCTOR_SECONDS if before == live else DOCTOR_SECONDS
+    return DOCTOR_SECONDS if live.issuperset(before) else min(DOCTOR_SECONDS, LOSS_SECONDS)
 
 
 async def _refused(reading: Reading) -> bool:
@@ -78,7 +84,8 @@ async def _why(reading: Reading) -> Any:
     _, _, shown = reading.argument.partition(" ")
     name = _unescaped(shown, (member.name for member in reading.admin.node.members()))
     why = await commands.why(reading.admin, name)
-    return {"story": why["story"], "verdict": to_jsonable(why["verdict"])}
+    verdict = "" if why["verdict"] == ALIVE else why["verdict"]
+    return {"story": why["story"], "verdict": to_jsonable(verdict)}
 
 
 async def _keys(reading: Reading) -> list[str]:
@@ -96,7 +103,7 @@ async def _value(reading: Reading) -> str | None:
 
 async def _apps(reading: Reading) -> Any:
     at = time.time()
-    return {"at": at, "apps": await app_view.apps(reading.admin.node, reading.memory)}
+    return {"at": at, "apps": await app_view.apps(reading.admin, reading.memory)}
 
 
 def _apps_pause(reading: Reading) -> float:
@@ -110,7 +117,7 @@ REPORTS = {
     "doctor": Report(_doctor, _doctor_pause),
     # However many keys there are, listing them takes at most a tenth of the agent's time.
     "keys": Report(_keys, lambda it: max(0.5, 10 * it.took)),
-    "member-apps": Report(lambda it: app_view.by_member(it.admin.node, it.memory), _every(1.5)),
+    "member-apps": Report(lambda it: app_view.by_member(it.admin), _every(1.5)),
     "refused": Report(_refused, _every(5.0)),
     "value": Report(_value, _every(0.5)),
     "why": Report(_why, _every(DOCTOR_SECONDS)),

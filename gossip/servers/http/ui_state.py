@@ -6,6 +6,7 @@ No I/O, and no state for each browser: it sends the version that it has.
 from __future__ import annotations
 
 from collections import OrderedDict, defaultdict
+from collections.abc import Mapping
 from typing import Any, TypeAlias
 
 Row: TypeAlias = dict[str, Any]
@@ -27,6 +28,9 @@ class UIState:
 
     def get(self, table: str, name: str) -> Row | None:
         return self._tables[table].get(name)
+
+    def rows(self, table: str) -> Mapping[str, Row]:
+        return self._tables[table]
 
     def put(self, table: str, name: str, row: Row | None) -> None:
         """Sets a row; None removes it."""

@@ -27,16 +27,19 @@ const STATUSES = {
 const histories = new Map() // the samples of each app, since the page was opened
 const expanded = new Set()
 
+/** A new process may have the name of an old one. */
+const id = worker => `${worker.name}, PID ${worker.pid ?? "unknown"}`
+
 function remember({ at, apps }) {
   for (const { name, workers, functions } of apps) {
     const samples = (histories.get(name) ?? []).filter(each => each.at > at - HISTORY)
     // A worker that sends no report keeps its entries until it has failed.
-    const held = ({ name, status, entries }) =>
-      entries ?? (status === "failed" ? 0 : (samples.at(-1)?.entries.get(name) ?? 0))
+    const held = row =>
+      row.entries ?? (row.status === "failed" ? 0 : (samples.at(-1)?.entries.get(id(row)) ?? 0))
     if (samples.at(-1)?.at !== at) {
       samples.push({
         at,
-        entries: new Map(workers.map(each => [each.name, held(each)])),
+        entries: new Map(workers.map(each => [id(each), held(each)])),
         functions: new Map(functions.map(each => [each.name, each.recent])),
       })
     }
@@ -50,7 +53,7 @@ export function showApps(view) {
   const report = valueOf(read("apps"), $("#apps-state"), "The apps")
   if (!report) return write($("#app-views"))
   remember(report)
-  const names = app => ["workers", "functions", ...Object.keys(DECLARED)].flatMap(it => app[it])
+  const names = app => ["workers", ...Object.keys(DECLARED)].flatMap(it => app[it])
   const shown = report.apps
     .filter(app => !open || app.name === open)
     .filter(app => filter(app.name ?? "") || names(app).some(row => matches(row, filter)))
@@ -67,7 +70,8 @@ export function showApps(view) {
   )
 }
 
-const matches = (row, filter) => filter(row.name ?? "", row.host ?? "")
+const matches = (row, filter) =>
+  filter(...[row.name, row.host, row.pid, row.status].map(each => `${each ?? ""}`))
 
 const card = (title, remark, ...content) =>
   make("section", { class: "card" }, make("h2", {}, title, make("small", {}, remark)), content)
@@ -107,11 +111,10 @@ function app(one, { filter, redraw }) {
 
 const sum = (rows, of) => rows.reduce((total, each) => total + (of(each) ?? 0), 0)
 
-function lead({ name, workers, functions, findings }) {
+function lead({ name, level, workers, functions }) {
   const running = workers.filter(each => each.status !== "failed")
   const silent = running.filter(each => each.release === null).map(each => each.name)
   const machines = new Set(running.map(each => each.address.replace(/:\d+$/, ""))).size
-  const worst = findings.find(each => each.level !== "NOTE")
   const rate = field =>
     functions.some(each => each.recent) ? rounded(sum(functions, it => it.recent?.[field])) : "–"
   const title = name === null ? "Workers that do not say their app" : bdi(name)
@@ -121,7 +124,7 @@ function lead({ name, workers, functions, findings }) {
     make(
       "div",
       {},
-      make("h1", {}, mark(LEVELS[worst?.level] ?? "passing"), title),
+      make("h1", {}, mark(LEVELS[level] ?? "passing"), title),
       make(
         "p",
         {},
@@ -135,6 +138,7 @@ function lead({ name, workers, functions, findings }) {
       facts([
         ["Calls a second", rate("calls")],
         ["Errors a second", rate("errors")],
+        ["Errors in all", functions.length ? digits(sum(functions, it => it.failures)) : "–"],
         ["Entries", silent.length < running.length ? digits(sum(workers, it => it.entries)) : "–"],
       ]),
     ),
@@ -194,15 +198,16 @@ function workers(one, rows, samples, cut) {
   const codes = row =>
     findingsAt(row)
       .filter(each => each.code !== row.status && each.code !== "members")
+      .filter((each, at, all) => all.findIndex(it => it.code === each.code) === at)
       .map(({ level, code, text }) => make("code", { class: LEVELS[level], title: text }, code))
-  const share = ({ name, entries }) =>
+  const share = row =>
     total > 0 &&
-    entries != null &&
+    row.entries != null &&
     make(
       "div",
       { class: "trend" },
-      bar(entries / most, colors.get(name)),
-      make("b", {}, percent(entries / total)),
+      bar(row.entries / most, colors.get(id(row))),
+      make("b", {}, percent(row.entries / total)),
     )
   const columns = {
     Worker: row => linkTo("members", row.name, bdi(row.name)),

@@ -37,20 +37,19 @@ const rows = new Rows(
   (row, [kind, one]) => write(row, ROWS[kind](one)),
 )
 
-/** doctor: the reading of that report. */
-export function showFindings(doctor) {
+export function showFindings({ findings, error, checked_at }) {
   const failed = [...pool.members]
     .filter(([, each]) => each.status === "failed")
     .map(([name, { since, why }]) => ({ name, since, why }))
     .sort((a, b) => b.since - a.since)
   const shown = Object.entries({
-    unread: doctor.error ? [doctor.error] : [],
-    finding: doctor.value?.findings ?? [],
+    unread: error ? [error] : [],
+    finding: findings,
     failed: failed.slice(0, MEMBERS),
     more: failed.length > MEMBERS ? [failed.length - MEMBERS] : [],
     node: [...pool.nodes.values()].filter(each => each.problems.length),
   }).flatMap(([kind, all]) => all.map((one, at) => [`${kind} ${one.name ?? at}`, [kind, one]]))
   rows.show(shown)
-  write($("#checked"), doctor.value && ["gossip doctor looked ", ago(doctor.at)])
+  write($("#checked"), checked_at && ["gossip doctor looked ", ago(checked_at)])
   $("#findings-card").hidden = !shown.length
 }

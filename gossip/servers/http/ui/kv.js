@@ -3,16 +3,20 @@
 import { $, Rows, make, write } from "./dom.js"
 import { read } from "./live.js"
 import { valueOf } from "./readings.js"
-import { bdi, count, digits } from "./words.js"
+import { bdi, count, digits, visible } from "./words.js"
 
 const SHOWN_MAX = 1000
+
+/** Keys that differ only in blanks must not look alike. */
+const shown = key => bdi(visible(key).replace(/^ | $| (?= )|(?<= ) |[^\S ]/g, spelled))
+const spelled = blank => (blank === " " ? "␣" : `\\u{${blank.codePointAt().toString(16)}}`)
 
 const list = new Rows(
   $("#key-list"),
   () => make("li"),
   (row, { open }, key) => {
     const link = { href: `#/kv/${encodeURIComponent(key)}`, "aria-current": open && "true" }
-    write(row, make("a", link, make("code", {}, bdi(key))))
+    write(row, make("a", link, make("code", {}, shown(key))))
   },
 )
 
@@ -29,11 +33,18 @@ export function showKV({ filter, open }) {
   if (open) showValue(open)
 }
 
+/** A tab without access must not keep keys or a value, even hidden. */
+export function clearKV() {
+  list.show([])
+  write($("#key-name"))
+  write($("#value"))
+}
+
 function remarkOn(all, found) {
   if (!all) {
     const command = `curl -X PUT -d 5 ${location.origin}/v1/kv/config/limit`
     return [
-      make("p", {}, "There are no keys yet. Write one at any agent, and all have it:"),
+      make("p", {}, "This agent has no keys. Write one at any agent, and all have it:"),
       make("pre", { tabindex: 0 }, command),
     ]
   }
@@ -45,17 +56,19 @@ function remarkOn(all, found) {
 function showValue(key) {
   const base64 = valueOf(read("value", key), $("#value-state"), "This key")
   const bytes = typeof base64 === "string" && Uint8Array.from(atob(base64), it => it.charCodeAt())
-  write($("#key-name"), bdi(key))
+  write($("#key-name"), shown(key))
   write($("#key-size"), bytes && count(bytes.length, "byte"))
   // As a node of its own, because `write` would look for the marks of `bdi` in a string.
-  write($("#value"), bytes ? new Text(readable(bytes)) : base64 === null && "There is no such key.")
+  const lack = base64 === null && "This agent has no such key."
+  write($("#value"), bytes ? new Text(readable(bytes)) : lack)
   $("#value").hidden = base64 === undefined
 }
 
 /** A value as text or, if it is binary, its first bytes in hexadecimal. */
 function readable(value) {
   try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(value) || "(empty)"
+    const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
+    return visible(decoder.decode(value)) || "(empty)"
   } catch {
     const start = [...value.slice(0, 1024)].map(each => each.toString(16).padStart(2, "0"))
     const more = value.length > 1024 ? ` … ${digits(value.length - 1024)} more` : ""

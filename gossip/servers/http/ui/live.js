@@ -54,6 +54,15 @@ export function useToken(token) {
   askNow()
 }
 
+/** Drops the token, and what the tab has read with it. */
+export function signOut() {
+  sessionStorage.removeItem("token")
+  forget()
+  askNow()
+}
+
+export const hasToken = () => sessionStorage.getItem("token") !== null
+
 function askNow() {
   isUrgent = true
   wake()

@@ -71,7 +71,8 @@ function open(box) {
   if (box.chosen && well.length > passing) {
     more.push(make("p", {}, `and ${count(well.length - passing, "more instance")} that work`))
   }
-  const why = each => each.reasons.map(text => make("code", {}, text))
+  const why = each =>
+    each.reasons.map(({ text, at }) => [make("code", {}, text), at && received(at)])
   write(
     box.lastElementChild,
     ...ill
@@ -81,6 +82,8 @@ function open(box) {
     ...more,
   )
 }
+
+const received = at => make("small", {}, "This output arrived ", ago(at))
 
 const place = each =>
   make(
@@ -122,53 +125,45 @@ function summaries() {
     .sort(worseFirst)
 }
 
-/** The apps in the form of services, whose instances are their workers. */
-function apps(byMember, doctor) {
-  const workers = new Map()
-  for (const [node, names] of Object.entries(byMember)) {
-    const member = pool.members.get(node)
-    if (!member || ["failed", "left"].includes(member.status)) continue
-    for (const name of names) {
-      const ill = doctor.value?.apps.find(each => each.name === name)?.workers.includes(node)
-      const status = member.status === "alive" && !ill ? "passing" : "warning"
-      if (!workers.has(name)) workers.set(name, [])
-      workers.get(name).push({ node, status })
-    }
-  }
-  return [...workers].sort().map(([name, instances]) => {
-    instances.sort((a, b) => (a.status === "passing") - (b.status === "passing"))
-    const up = instances.filter(each => each.status === "passing").length
-    const found = doctor.value?.apps.find(each => each.name === name)
-    const status = found ? (LEVELS[found.level] ?? "passing") : "unknown"
-    return { name, instances, up, status }
-  })
+/** An app looks like a service whose instances are its workers. */
+function app({ name, level, is_checked, workers, well, errors, exceptions }) {
+  const instances = Object.values(workers).map(each => ({ status: LEVELS[each] ?? "passing" }))
+  instances.sort((a, b) => (a.status === "passing") - (b.status === "passing"))
+  const status = LEVELS[level] ?? (is_checked ? "passing" : "unknown")
+  const row = line({ name: name ?? "Name not known yet", instances, up: well, status }, "worker")
+  const totals = `${count(errors, "failed call")} and ${count(exceptions, "exception")}`
+  return make(
+    "div",
+    { class: "service" },
+    linkTo("apps", name ?? "", row),
+    errors + exceptions > 0 && make("p", { class: "totals" }, totals, " since the workers started"),
+  )
 }
 
-function app(one) {
-  const row = line({ ...one, name: one.name ?? "Name not known yet" }, "worker")
-  return make("div", { class: "service" }, linkTo("apps", one.name ?? "", row))
-}
+/** What the overview shows until the agent has answered. */
+const unknown = error => ({
+  headline: { kind: error ? "unread" : "looking" },
+  apps: [],
+  findings: [],
+  error,
+})
 
 export function showNow({ filter }) {
-  const doctor = read("doctor")
+  const reading = read("verdict")
+  const verdict = reading.value ?? unknown(reading.error)
   const all = summaries()
   const found = all.filter(({ name, instances }) =>
     filter(name, ...instances.flatMap(each => [each.node, each.id, ...each.tags])),
   )
   services.show(found.map(each => [each.key, each]))
-  const byMember = read("member-apps").value
-  const running = byMember && apps(byMember, doctor)
-  const wanted = (running ?? []).filter(({ name, instances }) =>
-    filter(name ?? "", ...instances.map(each => each.node)),
-  )
+  const wanted = verdict.apps.filter(each => filter(each.name ?? "", ...Object.keys(each.workers)))
   write($("#app-list"), wanted.map(app))
   $("#apps-card").hidden = !wanted.length
-  const refused = pool.agent.isolated ? read("refused").value : null
-  const [title, text] = headline(pool, all, running, doctor, refused)
-  write($("#headline"), title)
+  const [title, text] = headline(verdict, pool)
+  write($("#headline"), verdict.level && mark(LEVELS[verdict.level]), title)
   write($("#because"), text)
   showFacts(all)
-  showFindings(doctor)
+  showFindings(verdict)
   news.show([...pool.news].reverse())
   $("#news").hidden = !pool.news.size
   $("#no-news").hidden = pool.news.size > 0

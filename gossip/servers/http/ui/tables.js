@@ -4,6 +4,8 @@ import { linkTo, make, mark } from "./dom.js"
 import { ago } from "./times.js"
 import { bdi, count, digits, duration, list, percent } from "./words.js"
 
+const LATE = 1 // seconds from which a timer is marked
+
 /** columns: for each heading, the field of a number, or a function that returns the cell. */
 export function table(columns, rows) {
   const cells = row =>
@@ -38,13 +40,25 @@ function result({ running_since: since, last_result: last }) {
 
 /** By the field of an app's summary: the title and the columns. */
 export const DECLARED = {
+  functions: [
+    "Totals",
+    {
+      Function: named,
+      Calls: "calls",
+      Errors: "errors",
+      Runs: "runs",
+      Exceptions: "exceptions",
+      Refused: "refused",
+    },
+  ],
   timers: [
     "Timers",
     {
       Timer: named,
       "Waiting entries": "due_entries",
       "Failing entries": "due_failing",
-      "Late by": row => row.due_late_seconds > 0 && duration(row.due_late_seconds),
+      "Late by": ({ due_late_seconds: late }) =>
+        late > 0 && [late >= LATE && mark("warning"), duration(late)],
     },
   ],
   jobs: [

@@ -29,6 +29,10 @@ export function span(seconds) {
  * around it. `make` wraps the marked part in a `<bdi>`. */
 export const bdi = name => `\u2068${`${name}`.replace(/[\u2066-\u2069]/g, "")}\u2069`
 
+/** Spells out the characters that take no room, such as a BOM or a NUL: `\u{feff}`. */
+export const visible = text =>
+  text.replace(/(?![\t\n\r\u200d])[\p{Cc}\p{Cf}]/gu, it => `\\u{${it.codePointAt().toString(16)}}`)
+
 /** `a`, `a and b`, `a, b and 3 more`. */
 export function list(names, all = names.length) {
   const shown = names.slice(0, all > 3 ? 2 : 3).map(bdi)
@@ -55,9 +59,6 @@ export function failure(why) {
   return `No answer to ${bdi(why.by)}${others}${time}.`
 }
 
-/** Whether an instance is only down because its member has failed, or is silent or unstable. */
-export const isCutOff = instance => instance.own !== instance.status
-
 /** A check that does not pass, with its reason. It has no marks of `bdi`, so it can be cut. */
 export function problem({ name, type, output, notes }) {
   if (type === "maintenance") return `In maintenance: ${notes}`
@@ -65,12 +66,12 @@ export function problem({ name, type, output, notes }) {
   return `${name}: ${output || silence}`
 }
 
-/** Why an instance does not pass: the fault of its member, or else each failing check. */
-export function reasons(instance, members) {
-  if (!isCutOff(instance)) return instance.problems.map(problem)
-  const { status, why } = members.get(instance.node) ?? {}
-  if (status === "failed") return [`${bdi(instance.node)} has failed. ${failure(why)}`]
-  return [`${bdi(instance.node)} is ${status === "unstable" ? status : "silent"}.`]
+/** Why an instance does not pass: the fault of its member, or else each failing check. Each reason
+ * has a `text`, and may have the time `at` which it has arrived. */
+export function reasons({ node, cut_off: state, problems }, members) {
+  if (!state) return problems.map(each => ({ text: problem(each), at: each.output && each.at }))
+  if (state !== "failed") return [{ text: `${bdi(node)} is ${state}.` }]
+  return [{ text: `${bdi(node)} has failed. ${failure(members.get(node)?.why)}` }]
 }
 
 const ORDER = ["critical", "warning", "passing"]
@@ -80,8 +81,7 @@ export function summary(name, row) {
   const instances = Object.values(row.instances)
   const rank = instance => ORDER.indexOf(instance.status)
   instances.sort((a, b) => rank(a) - rank(b) || (a.node < b.node ? -1 : 1))
-  const up = instances.filter(each => each.status !== "critical").length
-  return { key: name, name: instances[0].name, instances, up, status: instances[0].status }
+  return { ...row, key: name, instances }
 }
 
 /** Sorts by the share of working instances, so 1 of 3 precedes 29 of 30; then by warnings. */
@@ -132,6 +132,7 @@ export function item({ kind, names, services, nodes, count: many, text, why }) {
     event: ["event", `Event ${what}`, text],
     registered: ["new", `${what} registered`, `on ${who}`],
     deregistered: ["left", `${what} deregistered`, `on ${who}`],
+    maintenance: ["left", `Maintenance ${names[0] ? `of ${what} ` : ""}on ${who}`, text],
     passing: ["passing", `${what} work${s} on ${who}`, text],
     warning: ["warning", `${what} warn${s} on ${who}`, text],
     critical: ["critical", `${what} fail${s} on ${who}`, text],

@@ -1,0 +1,204 @@
+"""Decides what is wrong with a pool, how badly, and what the web page says first. No I/O.
+
+Several things can be wrong at once, and a member that has failed is listed for a day. So what goes
+wrong now comes before what went wrong earlier. The page's scripts only word the result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from gossip._util.problem_codes import FAIL, LEVELS, NOTE, WARN
+from gossip.servers.http.ui_state import Row
+
+NEWS_SECONDS = 60.0
+"""For how long the failure of a member comes before warnings, if no service has suffered."""
+
+_STATUSES = {FAIL: "critical", WARN: "warning"}
+
+
+@dataclass(frozen=True, slots=True)
+class Known:
+    """What the agent knows.
+
+    Attributes:
+        agent: its own state.
+        members, services, nodes: the tables of `UIFeed`.
+        apps: the result of `app_view.overview`.
+        findings: those of the doctor, apart from failed members.
+        checked_at: when the doctor began its last look; None before its first result.
+        error: why the doctor has no result.
+        refused: whether the machines of the other members refuse the connections of an isolated
+            agent, which shows that the network works; None if that is unknown.
+    """
+
+    agent: Row
+    members: Mapping[str, Row]
+    services: Mapping[str, Row]
+    nodes: Mapping[str, Row]
+    apps: Sequence[Row] = ()
+    findings: Sequence[Row] = ()
+    checked_at: float | None = None
+    error: str = ""
+    refused: bool | None = None
+
+
+def verdict(known: Known) -> Row:
+    """Returns the worst `level`, which is None if nothing is known to be wrong, and the `headline`.
+
+    A headline has a `kind`, and the facts that the page needs to word it.
+    """
+    concerns = [*_concerns(known)]
+    return {
+        "level": min((each["level"] for each in concerns), key=LEVELS.index, default=None),
+        "headline": concerns[0] if concerns else _all_clear(known),
+        "apps": known.apps,
+        "findings": known.findings,
+        "checked_at": known.checked_at,
+        "error": known.error,
+    }
+
+
+def _concerns(known: Known) -> Iterator[Row]:
+    """Yields what is wrong, the most urgent first."""
+    failure = _failure(known)
+    yield from _of_agent(known)
+    if down := [each for each in known.apps if each["is_down"]]:
+        names = [each["name"] for each in down]
+        yield _concern("apps-down", FAIL, names=names, text=down[0]["fault"])
+    if failure and failure["down"]:
+        yield failure
+    yield from _of_services(known, FAIL)
+    if failure and failure["at"] > (known.checked_at or 0):  # the findings may be its symptoms
+        yield failure
+    yield from _of_findings(known, FAIL)
+    yield from _of_nodes(known, FAIL)
+    if failure and (failure["affected"] or known.agent["now"] < failure["at"] + NEWS_SECONDS):
+        yield failure
+    yield from _of_services(known, WARN)
+    if quiet := [it for it, row in known.members.items() if row["status"] in ("suspect", "silent")]:
+        yield _concern("quiet", WARN, names=quiet)
+    yield from _of_nodes(known, WARN)
+    yield from _of_findings(known, WARN)
+    if failure:
+        yield failure
+    if known.agent["isolated"]:
+        yield _concern("refused", FAIL)
+
+
+def _concern(kind: str, level: str | None, **facts: Any) -> Row:
+    return {"kind": kind, "level": level, **facts}
+
+
+def _of_agent(known: Known) -> Iterator[Row]:
+    if not known.agent["ready"]:
+        yield _concern("starting", WARN)
+    elif known.agent["not_synced"]:
+        yield _concern("not-synced", FAIL)
+    elif known.agent["isolated"] and not known.refused:
+        yield _concern("isolated", FAIL, is_probed=known.refused is not None)
+
+
+def _failure(known: Known) -> Row | None:
+    """The failed members, the latest first, and what they have affected."""
+    failed = [(name, row) for name, row in known.members.items() if row["status"] == "failed"]
+    if not failed:
+        return None
+    failed.sort(key=lambda each: each[1]["since"] or 0, reverse=True)
+    names, latest = [name for name, _ in failed], failed[0][1]
+    ill = _ill_services(known, FAIL)
+    affected = [it for it in ill if any(map(_has_failed, it["instances"].values()))]
+    return _concern(
+        "failed",
+        FAIL,
+        at=latest["since"] or 0,
+        names=names,
+        why=latest["why"],
+        affected=len(affected),
+        down=[each["name"] for each in affected if not each["up"]],
+        others=[each["name"] for each in ill if not any(each is it for it in affected)],
+        apps=[_share(each) for each in known.apps if not each["workers"].keys().isdisjoint(names)],
+    )
+
+
+def _has_failed(instance: Row) -> bool:
+    return bool(instance["cut_off"] == "failed")
+
+
+def _share(app: Row) -> Row:
+    return {"name": app["name"], "well": app["well"], "all": len(app["workers"])}
+
+
+def _ill_services(known: Known, level: str) -> list[Row]:
+    """The smallest share of working instances first."""
+    ill = [each for each in known.services.values() if each["status"] == _STATUSES[level]]
+    return sorted(ill, key=lambda each: (each["up"] / len(each["instances"]), each["name"]))
+
+
+def _of_services(known: Known, level: str) -> Iterator[Row]:
+    """The services that suffer from something other than a failed member."""
+    services, by_reason = [], dict[object, list[Row]]()
+    for service in _ill_services(known, level):
+        instances = (it for it in service["instances"].values() if not _has_failed(it))
+        if ill := [each for each in instances if each["status"] == service["status"]]:
+            services.append(service)
+        for each in ill:
+            for reason in _reasons(each):
+                by_reason.setdefault(reason, []).append(each)
+    if services:
+        first, *others = by_reason.values()
+        yield _concern(
+            "services",
+            level,
+            names=[each["name"] for each in services],
+            up=services[0]["up"],
+            all=len(services[0]["instances"]),
+            instance=first[0],
+            nodes=sorted({each["node"] for each in first if not each["cut_off"]}),
+            has_more=bool(others),
+        )
+
+
+def _reasons(instance: Row) -> list[object]:
+    if instance["cut_off"]:
+        return [instance["node"]]
+    return [(each["name"], each["output"], each["notes"]) for each in instance["problems"]]
+
+
+def _of_nodes(known: Known, level: str) -> Iterator[Row]:
+    """The checks of a failed member are out of date."""
+    ill = [
+        each
+        for each in known.nodes.values()
+        if each["problems"]
+        and each["problems"][0]["status"] == _STATUSES[level]
+        and known.members.get(each["name"], {}).get("status") != "failed"
+    ]
+    if checks := [check for each in ill for check in each["problems"]]:
+        is_planned = all(each["type"] == "maintenance" for each in checks)
+        yield _concern(
+            "maintenance" if is_planned else "nodes",
+            NOTE if is_planned else level,
+            names=[each["name"] for each in ill],
+            check=checks[0],
+            checks=len(checks),
+        )
+
+
+def _of_findings(known: Known, level: str) -> Iterator[Row]:
+    for app in known.apps:
+        if app["fault"] and app["level"] == level:
+            yield _concern("app", level, text=app["fault"], **_share(app))
+    for finding in known.findings:
+        if finding["level"] == level:
+            yield _concern("finding", level, text=finding["text"])
+
+
+def _all_clear(known: Known) -> Row:
+    if known.error:
+        return _concern("unread", None)
+    if known.checked_at is None or any(it["name"] and not it["is_checked"] for it in known.apps):
+        return _concern("looking", None)
+    return _concern("well" if known.services or known.apps else "empty", None)

@@ -1,0 +1,251 @@
+"""What the agent decides about a pool for its web page, without a browser."""
+
+import asyncio
+import os
+import random
+import time
+from contextlib import AsyncExitStack
+
+import pytest
+
+import gossip
+from gossip._admin import app_view, commands, limits
+from gossip._admin.app_health import app_health
+from gossip._admin.app_summary import summarize
+from gossip._admin.workers import Worker, runs_app
+from gossip._runtime.diagnostics import remote_probe
+from gossip._util.problem_codes import LEVELS
+from gossip.catalog import TTL, Check, Health
+from gossip.catalog.records import CHECK, write_check
+from gossip.servers.http import ui_data, ui_reports
+from gossip.servers.http.ui_feed import UIFeed
+from gossip.servers.http.ui_state import UIState
+from gossip.servers.http.ui_verdict import NEWS_SECONDS, Known, verdict
+from tests.support.catalog_nodes import node, services
+from tests.support.dns_pool import Instance, Pool
+from tests.support.http_client import server
+from tests.support.page_data import Page
+from tests.support.site_workers import workers
+from tests.support.waiting import until
+
+NOW = 100_000.0
+AGENT = {"ready": True, "not_synced": "", "isolated": False, "now": NOW}
+QUICK = {"probe_interval": 0.2, "probe_timeout": 0.1}
+
+
+def finding(level, *names, code="blocked"):
+    return {"level": level, "code": code, "text": f"a {code}", "workers": names}
+
+
+def app(name, findings=(), **statuses):
+    return {"name": name, "is_checked": True, **app_health(statuses, findings)}
+
+
+def failed(age):
+    return {"w0": {"status": "failed", "since": NOW - age, "why": None}}
+
+
+def headline(members=(), services=(), **more):
+    more.setdefault("checked_at", NOW)
+    return verdict(Known(AGENT, dict(members), dict(services), {}, **more))["headline"]
+
+
+def test_an_app_with_a_frozen_and_a_killed_worker_has_two_of_four():
+    site = app("site", [finding("FAIL", "w1")], w0="failed", w1="blocked", w2="alive", w3="alive")
+    found = headline(failed(5), apps=[site])
+    assert [found[it] for it in ("kind", "name", "well", "all")] == ["app", "site", 2, 4]
+
+
+@pytest.mark.parametrize(
+    ("statuses", "level", "is_down"),
+    [
+        (["failed", "blocked"], "FAIL", True),
+        (["failed", "client"], "FAIL", True),
+        (["failed", "starting"], "WARN", False),
+        (["client"], None, False),
+    ],
+)
+def test_an_app_is_down_if_no_worker_that_could_serve_answers(statuses, level, is_down):
+    health = app_health(dict(enumerate(statuses)), [])
+    assert (health["level"], health["is_down"]) == (level, is_down)
+
+
+def test_the_summary_of_an_app_whose_workers_have_all_failed_has_a_failure(monkeypatch):
+    monkeypatch.setattr("gossip._admin.app_summary.runs_app", lambda *_: True)
+    member = gossip.Member("w", gossip.Address("127.0.0.1", 1), status=gossip.Status.FAILED)
+    [summary] = summarize([Worker(member)], "site", None)
+    first = summary["findings"][0]
+    assert (first["level"], first["text"][:16]) == ("FAIL", "app site is down")
+
+
+@pytest.mark.parametrize(
+    ("level", "age", "checked_ago", "first"),
+    [
+        ("FAIL", 3600, 0, "app"),
+        ("WARN", NEWS_SECONDS + 1, 0, "app"),
+        ("WARN", 5, 0, "failed"),
+        ("FAIL", 5, 9, "failed"),
+        ("OVER", 3600, 0, "failed"),
+    ],
+)
+def test_what_goes_wrong_now_comes_before_an_earlier_crash(level, age, checked_ago, first):
+    apps = [app("shop", [finding(level, "s1")], s1="alive"), app("site", w0="failed", w1="alive")]
+    assert headline(failed(age), apps=apps, checked_at=NOW - checked_ago)["kind"] == first
+
+
+class Catalog:
+    """The service `web` on the members `a` and `b`, in the tables of a feed."""
+
+    def __init__(self):
+        self.state, self.pool = UIState(), Pool(nodes={"a": "10.0.0.1", "b": "10.0.0.2"})
+        self.feed = UIFeed(self.state)
+        self.pool.register("web", [Instance("a"), Instance("b")])
+        self.feed.apply_catalog(self.pool.catalog, 0.0)
+
+    def report(self, now, output, id="up", service_id="web1", **fields):
+        check = Check(id, id, Health.CRITICAL, output, service_id=service_id, **fields)
+        record = gossip.Record("b", CHECK + id, write_check(check))
+        self.pool.catalog.learn(CHECK, gossip.RecordChanged(record))
+        self.feed.apply_catalog(self.pool.catalog, now)
+
+    def instance(self):
+        return self.state.get("services", "web")["instances"]["b/web1"]
+
+    def headline(self):
+        return headline(self.state.rows("members"), self.state.rows("services"))
+
+
+def test_the_crash_of_a_member_replaces_the_output_of_its_failing_check():
+    catalog = Catalog()
+    catalog.report(1.0, "disk full")
+    assert catalog.headline()["instance"]["problems"][0]["output"] == "disk full"
+    member = gossip.Member("b", gossip.Address("10.0.0.2", 7946), status=gossip.Status.FAILED)
+    event = gossip.MemberFailed(member, "a", 0, 0.0, "crashed")
+    catalog.pool.catalog.learn_members(event)
+    catalog.feed.apply_event(event, 2.0, 0.0)
+    catalog.feed.apply_catalog(catalog.pool.catalog, 2.0)
+    found = catalog.headline()
+    assert (found["kind"], found["why"]["cause"], found["affected"]) == ("failed", "crashed", 1)
+    assert catalog.instance()["cut_off"] == "failed"
+
+
+def test_the_output_of_a_check_has_the_time_at_which_it_arrived():
+    catalog = Catalog()
+    catalog.report(10.0, "first")
+    catalog.report(20.0, "other", id="second")
+    assert {it["output"]: it["at"] for it in catalog.instance()["problems"]} == {
+        "first": 10,
+        "other": 20,
+    }
+    catalog.report(30.0, "next")
+    assert sorted(it["at"] for it in catalog.instance()["problems"]) == [20, 30]
+
+
+def test_the_feed_calls_maintenance_by_its_name():
+    catalog = Catalog()
+    catalog.report(1.0, "", service_id="", type="maintenance", notes="new disk")
+    items = catalog.state.rows("news").values()
+    assert {(it["kind"], it["text"], *it["nodes"]) for it in items} == {
+        ("maintenance", "new disk", "b")
+    }
+
+
+async def test_the_first_sync_is_no_news_but_what_follows_is(monkeypatch):
+    monkeypatch.setattr(ui_data, "SYNC_SECONDS", 3600)
+    async with services("b") as b, server("a") as a:
+        await b.register("old", check=TTL(3600))
+        await b.node.join(str(a.services.node.address))
+        [old] = (await Page(a).changes("services"))["services"]["old"]["instances"].values()
+        assert (old["since"], (await Page(a).ask())["tables"].get("news", {})) == (None, {})
+    monkeypatch.setattr(ui_data, "SYNC_SECONDS", 0.01)
+    async with server("a") as a, node("b", a.services.node):
+        await until(lambda: a.page._has_synced)
+        async with node("c", a.services.node):
+            await until(lambda: "c" in a.page.feed.names)
+            [item] = (await Page(a).changes("news"))["news"].values()
+    assert (item["kind"], item["nodes"][-1]) == ("joined", "c")
+
+
+@pytest.mark.slow
+async def test_an_app_keeps_its_name_and_its_failed_workers_although_no_page_was_open(monkeypatch):
+    monkeypatch.setattr(limits, "FAILED_WARNS_SECONDS", 0)
+    async with server("a", **QUICK) as a, node("stays", own := a.services.node, **QUICK):
+        async with workers(own, "w1", "w2", **QUICK) as started:
+            await until(lambda: a.page._admin.app_names and sum(map(runs_app, own.alive())) == 2)
+            await asyncio.gather(*(each.node.close() for each in started))
+        found = await Page(a).value("verdict", such=lambda it: it["apps"][0]["is_down"])
+        [view] = (await Page(a).value("apps"))["apps"]
+    assert (found["headline"]["kind"], found["headline"]["names"]) == ("apps-down", ["site"])
+    assert (view["name"], view["level"], len(view["workers"])) == ("site", "FAIL", 2)
+
+
+@pytest.mark.slow
+async def test_errors_from_before_the_page_was_opened_have_their_total():
+    async with server("a") as a, workers(a.services.node, "w") as [w]:
+        calls = map(w.render.at_owner, ["a", "b", "c", "secret"] * 3)
+        await asyncio.gather(*calls, return_exceptions=True)
+        await until(lambda: a.page._admin.app_names)
+        found = await Page(a).value("verdict", such=lambda it: it["checked_at"])
+        [view] = (await Page(a).value("apps"))["apps"]
+    assert (found["apps"][0]["errors"], found["apps"][0]["exceptions"]) == (3, 3)
+    assert [each["failures"] for each in view["functions"]] == [0, 3]
+
+
+@pytest.mark.slow
+async def test_a_worker_without_a_report_has_its_pid(monkeypatch):
+    async def blocked(*_):
+        raise remote_probe.NoResponseError("it does not answer")
+
+    async with server("a") as a, workers(a.services.node, "w"):
+        await until(lambda: a.page._admin.app_names)
+        monkeypatch.setattr(remote_probe, "report_at", blocked)
+        [view] = await app_view.apps(a.page._admin, {})
+    assert [(it["status"], it["pid"]) for it in view["workers"]] == [("blocked", os.getpid())]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [1, 2])
+async def test_through_random_faults_the_page_has_the_level_of_the_doctor(seed, monkeypatch):
+    monkeypatch.setattr(ui_reports, "DOCTOR_SECONDS", 0.0)
+    rng, frozen, report_at = random.Random(seed), set(), remote_probe.report_at
+
+    async def unless_frozen(address, *arguments):
+        if address in frozen:
+            raise remote_probe.NoResponseError("it does not answer")
+        return await report_at(address, *arguments)
+
+    monkeypatch.setattr(remote_probe, "report_at", unless_frozen)
+    async with server("a") as a, AsyncExitStack() as stack:
+        own, admin = a.services.node, a.page._admin
+        live = [*await stack.enter_async_context(workers(own, "w1", "w2", "w3"))]
+        await until(lambda: sum(map(runs_app, own.alive())) == 3)
+
+        async def agree_on(level):
+            findings = (await commands.doctor(admin))["findings"]
+            levels = (each["level"] for each in findings if each["level"] in ("FAIL", "WARN"))
+            if min(levels, key=LEVELS.index, default=None) != level:
+                return False  # the fault has not shown yet, or the machine is busy
+            began = time.time()
+            page = await Page(a).value("verdict", such=lambda it: (it["checked_at"] or 0) > began)
+            return page["level"] == level
+
+        faults = {"function-error": "WARN", "overload": "FAIL", "field-dropped": None}
+        faults |= {"freeze": "FAIL", "kill": "FAIL"}
+        for fault in rng.sample([*faults], len(faults)):
+            victim = rng.choice(live)
+            context = victim.node._apps["site"].context
+            if fault == "freeze":
+                frozen.add(victim.node.address)
+            elif fault == "kill":
+                live.remove(victim)
+                await victim.node.close()
+                await until(lambda: any(each.status == "failed" for each in own.members()))
+            else:
+                context.note_problem(fault, "count", "has a fault")
+            await until(lambda: agree_on(faults[fault]), 60)  # noqa: B023
+            frozen.clear()
+            if fault == "kill":
+                await own.force_leave(victim.node.name)
+            else:
+                context.resolve_problem(fault, "count")
+            await until(lambda: agree_on(None), 60)

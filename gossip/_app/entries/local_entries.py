@@ -323,7 +323,7 @@ class LocalEntries:
             elif replace and key in values and type(value) is not Unread:
                 self.discarded += 1
                 text = f"was paused, and replaces its entry {key!r} of {self.name} with that of"
-                self.report("stale", f"{text} {sender}")
+                self.report("stale", f"{text} {sender}", variant="past")
             elif key in values or (type(value) is Unread and self._has_entry(key)):
                 why = "as after a partition"
                 if key in self.provisional:
@@ -449,11 +449,11 @@ class LocalEntries:
             self._app.warn(text if count == 1 else f"{text} ({count} times so far)")
         return count
 
-    def report(self, kind: str, text: str) -> None:
+    def report(self, kind: str, text: str, variant: str = "") -> None:
         """Like `warn`, and adds the text to `problems()`."""
         count = self.warn(kind, text)
         if count.bit_count() == 1 or count % 64 == 0 or kind == "unread":
-            self._app.note_problem("handover", f"{self.name}/{kind}", text)
+            self._app.note_problem("handover", f"{self.name}/{kind}", text, variant)
 
 
 def _cost(entry: Unread) -> int:

@@ -56,5 +56,7 @@ def _location(stack: _Stack) -> str:
 
 
 def _is_user_code(frame: FrameType) -> bool:
-    package = str(frame.f_globals.get("__name__")).partition(".")[0]
+    # The frame of a compiled module has no `__name__`, but the relative path of its source.
+    module = frame.f_globals.get("__name__") or frame.f_code.co_filename.replace("/", ".")
+    package = str(module).partition(".")[0]
     return package != _PACKAGE and package not in sys.stdlib_module_names

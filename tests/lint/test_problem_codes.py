@@ -72,4 +72,4 @@ def test_no_code_parses_the_sentence_of_a_problem():
     folders = "_admin", "_runtime", "cli/app", "cli/doctor", "contrib", "rpc"
     paths = (path for each in folders for path in (ROOT / "gossip" / each).rglob("*.py"))
     parsing = [path.name for path in paths for _ in parsed_sentences(path.read_text())]
-    assert parsing == ["report_request.py"]  # which cuts a user's values out of `handover`
+    assert parsing == []

@@ -21,6 +21,7 @@ from gossip._app.entries.usage import Global
 from gossip._app.ownership.view import key_bytes
 from gossip._app.values.codec import first_scalar
 from gossip._app.values.entry_codec import EntryCodec
+from gossip._util.problem_codes import REASON_IN_LOG
 from gossip._util.text import listed
 from gossip.errors import ArgumentError, StateError, UnavailableError
 
@@ -173,8 +174,8 @@ class LocalEntries:
         try:
             return key_bytes(key)
         except ArgumentError as error:
-            text = f"cannot move or store the entry {reprlib.repr(key)} of {self.name}: {error}"
-            self.report("key", text)
+            text = f"cannot move or store the entry {reprlib.repr(key)} of {self.name}"
+            self.report("key", text, str(error))
             return None
 
     # Entries that leave.
@@ -248,7 +249,7 @@ class LocalEntries:
         try:
             data = self.codec.encode_to_move((key, value))
         except ArgumentError as error:
-            self.report("encode", f"cannot hand over the entry {key!r}: {error}")
+            self.report("encode", f"cannot hand over the entry {key!r}", str(error))
             return None
         return data if len(data) <= limits.VALUE_BYTES_MAX else self._checked_size(key, data, most)
 
@@ -343,8 +344,9 @@ class LocalEntries:
         if kept:
             self.report(
                 "unread",
-                f"cannot read {len(self.unread)} entries of {self.name}: {self._unread_problem}. "
-                "It keeps them for a version that can, and refuses calls for their keys",
+                f"cannot read {len(self.unread)} entries of {self.name}",
+                f"{self._unread_problem}. It keeps them for a version that can, and refuses calls "
+                "for their keys",
             )
 
     def add_copies(self, sender: str, entries: list[tuple[Any, object]]) -> None:
@@ -358,14 +360,15 @@ class LocalEntries:
     def discard(self, sender: str, reason: str) -> None:
         """Counts and reports an entry that has arrived, and is not stored."""
         self.discarded += 1
-        self.report("discard", f"discards entries of {self.name} from {sender}: {reason}")
+        self.report("discard", f"discards entries of {self.name} from {sender}", reason)
 
     def refuse_calls(self, reason: str) -> None:
         """Makes this member only keep the entries that it gets, for a version that can use them."""
         self._unread_problem = reason
-        self.refusal = f"refuses the calls that use the dict of {self.name}: {reason}"
+        text = f"refuses the calls that use the dict of {self.name}"
+        self.refusal = f"{text}: {reason}"
         self.delete_provisional([*self.provisional])
-        self.report("schema", self.refusal)
+        self.report("schema", text, reason)
 
     def require_readable(self, key: bytes | None) -> None:
         """Raises UnavailableError."""
@@ -449,11 +452,14 @@ class LocalEntries:
             self._app.warn(text if count == 1 else f"{text} ({count} times so far)")
         return count
 
-    def report(self, kind: str, text: str, variant: str = "") -> None:
-        """Like `warn`, and adds the text to `problems()`."""
+    def report(self, kind: str, text: str, reason: str = "", variant: str = "") -> None:
+        """Like `warn`, and adds the text to `problems()`. Whatever may quote a value, such as an
+        exception, belongs in `reason`, which no report to another process has."""
+        public_text = f"{text} {REASON_IN_LOG}" if reason else ""
+        text = f"{text}: {reason}" if reason else text
         count = self.warn(kind, text)
         if count.bit_count() == 1 or count % 64 == 0 or kind == "unread":
-            self._app.note_problem("handover", f"{self.name}/{kind}", text, variant)
+            self._app.note_problem("handover", f"{self.name}/{kind}", text, variant, public_text)
 
 
 def _cost(entry: Unread) -> int:

@@ -44,6 +44,7 @@ class Problems:
         *,
         variant: str = "",
         addresses: tuple[str, ...] = (),
+        public_text: str = "",
     ) -> None:
         """Records a problem. A repeat with the same `code` and `where` increments its count.
 
@@ -52,7 +53,9 @@ class Problems:
         times = 1 if (known := self._recent(code, where)) is None else known.times + 1
         problems = self._known.copy()  # other threads may be reading it
         problems.pop((code, where), None)
-        problem = Problem(time.time(), code, where, text, times, variant, addresses)
+        problem = Problem(
+            time.time(), code, where, text, times, variant, addresses, public_text=public_text
+        )
         problems[code, where] = problem, is_refuted
         if len(problems) > limits.PROBLEMS_MAX:
             del problems[next(iter(problems))]

@@ -17,6 +17,7 @@ from click.testing import CliRunner
 import gossip
 from gossip._admin import file_problems
 from gossip._admin.doctor import diagnose, summary, unchecked_codes
+from gossip._admin.pool_problems import pool_problems
 from gossip._admin.why import explain
 from gossip._runtime.diagnostics import remote_probe
 from gossip._runtime.diagnostics.report_request import decode_problem
@@ -30,6 +31,7 @@ from gossip.members import in_batches
 from gossip.rpc import Checkup, Client, Path, PoolMember, Why
 from tests.support import nodes
 from tests.support import rpc_agents as agents
+from tests.support.nodes import serf_node
 
 OWN = gossip.Address("10.0.0.11", 7946)
 DB = gossip.Address("10.0.0.22", 7946)
@@ -391,3 +393,15 @@ async def test_a_server_that_takes_the_call_and_is_silent_is_behind_no_firewall(
     monkeypatch.setattr(remote_probe, "TIMEOUT_SECONDS", 0.1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         assert await seen_from_here(f"127.0.0.1:{silent.getsockname()[1]}") == ["no-node"]
+
+
+async def test_a_name_conflict_lasts_while_both_of_its_addresses_answer() -> None:
+    async def codes():
+        return [each.code for each in await pool_problems(own)]
+
+    async with serf_node("a") as own, serf_node("b") as first:
+        async with serf_node("b") as second:
+            conflict = gossip.NameConflict(first.local_member, second.address, b"")
+            own._require_open().dispatcher.publish(conflict)
+            assert await codes() == ["name"]
+        assert await codes() == ["over"]

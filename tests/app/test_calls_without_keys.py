@@ -199,7 +199,8 @@ async def test_a_move_lets_a_function_put_back_what_it_has_taken(world, store, c
     call = asyncio.gather(on(second, call), return_exceptions=True)
     await asyncio.sleep(0.1)
     await (pool.add() if change == "join" else pool.stop(first))
-    await call
+    [outcome] = await call
+    assert store or how == "at_all" or "may lose its change" in str(outcome)
     await asyncio.sleep(1)
     found = [await on(second, second.size.at_owner(key)) for key in KEYS]
     assert {*found} <= {1, 2}
@@ -265,8 +266,9 @@ async def test_a_late_write_gives_way_to_the_entry_that_comes_back(world):
 @once
 async def test_a_newcomer_changes_no_initial_entry_that_is_going_to_give_way(world, store):
     pool, old = await filled(world, 1, store=store, initial=KEYS)
-    calls = asyncio.gather(*(on(old, old.say.at_owner(key, 3)) for key in KEYS))
+    calls = asyncio.gather(*(on(old, old.say.at_owner(key, 8)) for key in KEYS))
     [new] = await pool.add()
+    assert not calls.done()
     changed = await on(new, new.announce.at(new.name))
     await calls
     assert changed > 0

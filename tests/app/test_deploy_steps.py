@@ -100,7 +100,9 @@ async def test_an_unreadable_row_does_not_expire_and_returns_in_a_rollback(world
     deploys = await shipped(world, URL, shop(below=expiring))
     worker = await deploys.roll(shop(fields=f"{ITEMS}; owner: str", below=expiring))
     await asyncio.sleep(200)
-    assert {*(await on(worker, worker.size.at_all(0))).values()} == {0}
+    assert all(
+        "cannot read" in str(it) for it in (await on(worker, worker.size.at_all(0))).values()
+    )
     assert sum("UnavailableError" in each for each in await deploys.check()) == len(USERS)
     assert deploys.codes() == {"handover"}
     deploys.faults.clear()

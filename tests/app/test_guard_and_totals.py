@@ -313,6 +313,17 @@ async def test_a_total_has_the_entry_whose_write_has_failed_meanwhile(world):
 
 
 @once
+async def test_a_total_fails_if_a_stand_in_begins_meanwhile(world):
+    pool, *_ = await filled(world, 3, store=URL, failover=True)
+    owner, _, third = map(pool.workers.get, Servers(pool.workers).ranking(KEYS[0].encode()))
+    total = on(third, third.size.at_all(4))
+    await asyncio.sleep(0.5)
+    world.block_loop(owner.host, 2)
+    await on(third, third.count.at_owner(KEYS[0], 1, 5))
+    assert total_of(await total) is None
+
+
+@once
 async def test_a_total_counts_the_entry_of_a_stand_in_once(world):
     pool, *_ = await filled(world, 3, store=URL, failover=True)
     owner, _, third = map(pool.workers.get, Servers(pool.workers).ranking(KEYS[0].encode()))

@@ -9,7 +9,7 @@ from typing import Any
 
 from gossip._io.tasks import spawn
 from gossip._store import limits
-from gossip._store.rows import Conflict, StoreError, Swap
+from gossip._store.rows import Conflict, StoreError, Swap, Unreachable
 from gossip._store.runner import Runner
 from gossip._store.session import Request
 
@@ -123,7 +123,7 @@ class Queue:
         self._stalled += self._is_busy
         if self._stalled >= self.patience:
             text = f"{self._name}: it has not answered for {self.patience} s"
-            error, self._cause, self._stalled = self._cause or StoreError(text), None, 0
+            error, self._cause, self._stalled = self._cause or Unreachable(text), None, 0
             self.counts["errors"] += len(self)
             self._fail_all(error)
             self._runner.interrupt()
@@ -143,8 +143,9 @@ class Queue:
 
     def _fail_all(self, error: StoreError) -> None:
         pending, self._running, self._waiting = [*self._running, *self._waiting], [], deque()
+        kind = Unreachable if isinstance(error, Unreachable) else StoreError
         for _, future in pending:
-            _fail(future, StoreError(*error.args))
+            _fail(future, kind(*error.args))
 
     def _named(self, error: StoreError) -> StoreError:
         return type(error)(f"{self._name}: {error}")

@@ -188,3 +188,15 @@ async def test_workers_with_different_stores_report_it_when_they_meet(world):
     [problem] = nodes["a"].problems()
     assert problem.code == "store"
     assert "has another store than b" in problem.text
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_store_that_hangs_at_the_start_does_not_end_the_servers_master(world, monkeypatch):
+    kept = []
+    monkeypatch.setattr(
+        "gossip._host.later_worker.keep_master_if_start_fails", lambda: kept.append(True)
+    )
+    model_at(URL).fail("hang")
+    with pytest.raises(gossip.ConfigError, match="has not answered"):
+        await gossip.Node("a", store=URL).start()
+    assert kept

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -13,15 +13,14 @@ from gossip._admin import limits
 from gossip._admin.app_health import app_health
 from gossip._admin.app_rates import Counters, recent_rates
 from gossip._admin.app_summary import summarize
-from gossip._admin.connectivity import ask_for_reports, examine
+from gossip._admin.connectivity import ask_for_reports, examine, sends_reports
 from gossip._admin.context import AdminContext
-from gossip._admin.doctor import diagnose
+from gossip._admin.doctor import diagnose, problem_finding
 from gossip._admin.redaction import redacted, redacted_worker
 from gossip._admin.reports import status_of
-from gossip._admin.workers import Worker, app_digest, app_digests, runs_app
+from gossip._admin.workers import Worker, app_digest, app_digests, ask_worker, runs_app
 from gossip._io.randomness import rng
 from gossip._io.socket_owner import find_listening_process
-from gossip._io.timeouts import wait_at_most
 from gossip._util.jsonable import to_jsonable
 from gossip._util.problem_codes import LEVELS, Scope, has_scope
 
@@ -30,17 +29,33 @@ async def _ask(context: AdminContext, members: Sequence[gossip.Member]) -> list[
     """Leaves out the workers that did not answer because they have left meanwhile."""
     node = context.node
     workers = await ask_for_reports(node, members)
-    names = (name for each in workers if each.report for name in each.report.apps)
-    context.app_names.update({app_digest(name): name for name in names})
+    _keep_names(context, workers)
     staying = {each.name for each in node.members() if each.status not in ("leaving", "left")}
     return [redacted_worker(it) for it in workers if it.report or it.member.name in staying]
 
 
-def _workers(node: gossip.Node) -> list[gossip.Member]:
+def _keep_names(context: AdminContext, workers: Sequence[Worker]) -> None:
+    names = (name for each in workers if each.report for name in each.report.apps)
+    context.app_names.update({app_digest(name): name for name in names})
+
+
+def _clients(workers: Sequence[Worker]) -> set[tuple[str, str]]:
+    """The name of each member that only calls an app, with the digest of that app."""
+    return {
+        (each.member.name, app_digest(name))
+        for each in workers
+        if each.report
+        for name, app in each.report.apps.items()
+        if app.phase == "client"
+    }
+
+
+def _workers(node: gossip.Node, clients: Container[tuple[str, str]] = ()) -> list[gossip.Member]:
     """The members that belong to apps. One that has failed does so for `FAILED_WARNS_SECONDS`, and
-    for as long as its app has no other."""
+    for as long as its app has no other but `clients`."""
     members = [each for each in node.members() if each.status != "left" and runs_app(each)]
-    served = {it for each in members if each.status != "failed" for it in app_digests(each)}
+    live = (each for each in members if each.status != "failed")
+    served = {it for each in live for it in app_digests(each) if (each.name, it) not in clients}
     since = time.monotonic() - limits.FAILED_WARNS_SECONDS
     return [
         each
@@ -62,9 +77,9 @@ async def _with_pid(worker: Worker, counters: Counters) -> Worker:
 async def apps(context: AdminContext, counters: Counters) -> list[dict[str, Any]]:
     """Returns the summary of each app, with its `level`. Its functions have their rates since the
     last call with these `counters`, in place of their rows for each worker."""
-    members = _workers(context.node)
+    asked = await _ask(context, [it for it in _workers(context.node) if it.status != "failed"])
+    members = _workers(context.node, _clients(asked))
     workers = {each.name: Worker(each) for each in members if each.status == "failed"}
-    asked = await _ask(context, [each for each in members if each.status != "failed"])
     workers |= {each.member.name: await _with_pid(each, counters) for each in asked}
     rates = recent_rates(asked, counters)
     found = summarize([*workers.values()], None, None, context.app_names.values())
@@ -93,9 +108,7 @@ async def checkup(context: AdminContext) -> dict[str, Any]:
 
     found = await examine(context, [], ask)
     own = {(each.code, each.where, each.text) for each in context.node.problems()}
-    problems = (
-        redacted(it) if (it.code, it.where, it.text) in own else it for it in found.problems
-    )
+    shown = {it: redacted(it) for it in found.problems if (it.code, it.where, it.text) in own}
     summaries = summarize(workers, None, None, context.app_names.values())
     # The doctor has a finding for each worker, where a summary has one for all with that problem.
     grouped = {
@@ -104,9 +117,15 @@ async def checkup(context: AdminContext) -> dict[str, Any]:
         for it in app["findings"]
         if has_scope(it["code"], Scope.WORKER, Scope.APP, Scope.JOB)
     }
-    skipped = {"members", *(each["code"] for each in grouped.values())}
-    diagnosed = diagnose(replace(found, problems=(*problems,)))
-    findings = [*(it.as_dict() for it in diagnosed if it.code not in skipped), *grouped.values()]
+    kinds = {(each["code"], each["level"]) for each in grouped.values()}
+    of_agent = {problem_finding(each, found.name, is_agent=True) for each in shown.values()}
+    diagnosed = diagnose(replace(found, problems=(*(shown.get(it, it) for it in found.problems),)))
+    others = (
+        each.as_dict()
+        for each in diagnosed
+        if each.code != "members" and (each in of_agent or (each.code, each.level) not in kinds)
+    )
+    findings = [*others, *grouped.values()]
     return {
         "findings": sorted(findings, key=lambda each: LEVELS.index(each["level"])),
         "apps": {each["name"]: _checked(each) for each in summaries},
@@ -128,7 +147,13 @@ def overview(context: AdminContext, checked: Mapping[str | None, Any]) -> list[d
     checked: the `apps` of the last `checkup`. The list of members is newer, and overrides them.
     """
     members: dict[str | None, dict[str, str]] = {}
-    for member in _workers(context.node):
+    clients = {
+        (worker, app_digest(name))
+        for name, app in checked.items()
+        for worker, status in app["statuses"].items()
+        if name and status == "client"
+    }
+    for member in _workers(context.node, clients):
         for name in _apps_of(context, member):
             members.setdefault(name, {})[member.name] = status_of(member)
     found = []
@@ -161,6 +186,12 @@ async def learn_names(context: AdminContext) -> bool:
     live = [each for each in members if each.status == "alive"]
     workers = {it: each for each in rng.sample(live, len(live)) for it in app_digests(each)}
     asked = {each.name: each for digest, each in workers.items() if digest not in names}
-    requests = (_ask(context, [each]) for each in asked.values())
-    await wait_at_most(limits.APP_NAME_SECONDS, asyncio.gather(*requests))
+    await asyncio.gather(*(_ask_for_names(context, each) for each in asked.values()))
     return workers.keys() <= names.keys()
+
+
+async def _ask_for_names(context: AdminContext, member: gossip.Member) -> None:
+    """`_ask` would also wait for the failed workers that this one knows of."""
+    node, seconds = context.node, limits.APP_NAME_SECONDS
+    keys, label, able = node.keyring.keys, node.config.label, sends_reports(node, member)
+    _keep_names(context, [await ask_worker(member, keys, label, seconds, can_report=able)])

@@ -23,9 +23,9 @@ from gossip.servers.http.ui_state import UIState
 from gossip.servers.http.ui_verdict import NEWS_SECONDS, Known, verdict
 from tests.support.catalog_nodes import node, services
 from tests.support.dns_pool import Instance, Pool
-from tests.support.http_client import server
+from tests.support.http_client import ask, server
 from tests.support.page_data import Page
-from tests.support.site_workers import workers
+from tests.support.site_workers import site, workers
 from tests.support.waiting import until
 
 NOW = 100_000.0
@@ -249,3 +249,84 @@ async def test_through_random_faults_the_page_has_the_level_of_the_doctor(seed, 
             else:
                 context.resolve_problem(fault, "count")
             await until(lambda: agree_on(None), 60)
+
+
+@pytest.mark.parametrize(
+    ("members", "apps", "first"),
+    [
+        (failed(5), [], "failed"),
+        ({}, [app("site", [finding("WARN", "w1")], w1="alive")], "app"),
+        ({}, [], "maintenance"),
+    ],
+)
+def test_maintenance_is_the_headline_only_if_nothing_is_wrong(members, apps, first):
+    nodes = {"b": {"name": "b", "problems": [{"status": "critical", "type": "maintenance"}]}}
+    found = verdict(Known(AGENT, members, {}, nodes, apps, checked_at=NOW))
+    assert found["headline"]["kind"] == first
+
+
+async def test_an_external_service_is_news_at_an_agent_without_peers():
+    async with server("a") as a:
+        body = {"Node": "db", "Address": "127.0.0.9", "Service": {"Service": "sql"}}
+        await ask(a.address, "catalog/register", body)
+        tables = await Page(a).changes("services")
+    assert [each["kind"] for each in tables.get("news", {}).values()] == ["registered"]
+
+
+@pytest.mark.slow
+async def test_a_client_does_not_replace_the_failed_workers_of_its_app(monkeypatch):
+    monkeypatch.setattr(limits, "FAILED_WARNS_SECONDS", 0)
+    async with (
+        server("a", **QUICK) as a,
+        node("client", own := a.services.node, **QUICK) as client,
+        site().app.run(client, serve=False),
+    ):
+        async with workers(own, "w", **QUICK):
+            await until(lambda: sum(map(runs_app, own.alive())) == 2)
+        await until(lambda: len(own.alive()) == 2)
+        found = await Page(a).value("verdict", such=lambda it: it["checked_at"])
+        [view] = await app_view.apps(a.page._admin, {})
+        assert (found["headline"]["kind"], view["level"]) == ("apps-down", "FAIL")
+        async with workers(own, "next", **QUICK):
+            await until(lambda: sum(map(runs_app, own.alive())) == 2)
+            [view] = await app_view.apps(a.page._admin, {})
+    assert [each["name"] for each in view["workers"]] == ["client", "next"]
+
+
+@pytest.mark.slow
+async def test_the_name_of_an_app_is_learned_without_asking_its_failed_workers(monkeypatch):
+    async with (
+        server("a", **QUICK) as a,
+        workers(own := a.services.node, "w", "gone", **QUICK) as (w, gone),
+    ):
+        await until(lambda: sum(map(runs_app, w.node.alive())) == 2)
+        address, can_report = gone.node.address, remote_probe.can_report
+        await gone.node.close()
+        await until(lambda: len(own.alive()) == len(w.node.alive()) == 2)
+
+        async def unless_gone(member, *arguments):
+            if member.address == address:
+                await asyncio.Event().wait()  # its machine is down
+            return await can_report(member, *arguments)
+
+        monkeypatch.setattr(remote_probe, "can_report", unless_gone)
+        a.page._admin.app_names.clear()
+        assert await app_view.learn_names(a.page._admin)
+
+
+@pytest.mark.slow
+async def test_the_finding_of_an_app_hides_no_other_with_its_code():
+    async with server("a") as a, workers(own := a.services.node, "w") as [w]:
+        await until(lambda: any(map(runs_app, own.alive())))
+        context = w.node._apps["site"].context
+        context.note_problem("handover", "count/stale", "was paused", variant="past")
+        context.note_problem("user", "", "runs as another user")
+        w.node._require_open().problems.note("handover", "entries/retired/count", "keeps rows")
+        own._require_open().problems.note("user", "", "the agent runs as another user")
+        findings = (await app_view.checkup(a.page._admin))["findings"]
+    assert sorted((each["code"], each["level"]) for each in findings) == [
+        ("handover", "OVER"),
+        ("handover", "WARN"),
+        ("user", "WARN"),
+        ("user", "WARN"),
+    ]

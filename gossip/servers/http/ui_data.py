@@ -145,8 +145,11 @@ class UIData:
     def _is_news(self, node: str) -> bool:
         """Whether a join or a registration on this node has happened just now. Those that the first
         sync brings can be of any age."""
-        is_own = node == to_jsonable(self._admin.node.name)
-        return self._has_synced or (is_own and self._admin.ready())
+        if self._has_synced:
+            return True
+        own = self._admin.node
+        is_alone = not self._has_peers.is_set() and len(own.alive()) == 1
+        return (is_alone or node == to_jsonable(own.name)) and self._admin.ready()
 
     async def _await_first_sync(self) -> None:
         await self._has_peers.wait()

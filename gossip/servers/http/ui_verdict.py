@@ -50,7 +50,7 @@ def verdict(known: Known) -> Row:
 
     A headline has a `kind`, and the facts that the page needs to word it.
     """
-    concerns = [*_concerns(known)]
+    concerns = sorted(_concerns(known), key=lambda each: each["level"] == NOTE)
     return {
         "level": min((each["level"] for each in concerns), key=LEVELS.index, default=None),
         "headline": concerns[0] if concerns else _all_clear(known),

@@ -6,7 +6,7 @@ import asyncio
 import time
 from collections.abc import Sequence
 from shlex import quote
-from typing import Any
+from typing import Any, NamedTuple
 
 import gossip
 from gossip import _internal
@@ -31,6 +31,13 @@ _FACT_TEXTS = {
     "reaped": "is forgotten",
     "joined": "is back",
 }
+
+
+class Verdict(NamedTuple):
+    """text: for the user. suggests: the subcommands that it names, apart from `why`."""
+
+    text: str
+    suggests: tuple[str, ...] = ()
 
 
 def pool_member(node: gossip.Node, member: gossip.Member) -> PoolMember:
@@ -115,7 +122,8 @@ def as_json(name: str, why: Why, now: float, lost: str = "") -> dict[str, Any]:
     rows = [
         {"at": at, "by": to_jsonable(by), "text": text} for at, by, text in timeline(name, why, now)
     ]
-    return {**to_jsonable(why), "story": rows, "verdict": explain(name, why, now, lost)}
+    text, suggests = conclude(name, why, now, lost)
+    return {**to_jsonable(why), "story": rows, "verdict": text, "suggests": [*suggests]}
 
 
 def timeline(name: str, why: Why, now: float) -> list[tuple[float, str, str]]:
@@ -137,69 +145,87 @@ def describe_fact(fact: Fact) -> str:
 
 
 def explain(name: str, why: Why, now: float, lost: str = "") -> str:
-    """Returns the most likely cause of the member's status, as text for the user. lost: the result
-    of `connectivity_problem`."""
+    return conclude(name, why, now, lost).text
+
+
+def conclude(name: str, why: Why, now: float, lost: str = "") -> Verdict:
+    """Returns the most likely cause of the member's status. lost: the result of
+    `connectivity_problem`."""
     kinds = [fact.kind for fact in why.facts]
     status = None if why.member is None else why.member.member.status
     shown = None if why.member is None else status_of(why.member.member)
     if status is None and not kinds:
-        return f"No member is called {name}."
+        return Verdict(f"No member is called {name}.")
     if status == "left" or (status is None and "left" in kinds):
-        return explain_leave(kinds)
+        return Verdict(explain_leave(kinds))
     details = {fact.kind: fact.detail for fact in why.facts} if status != "alive" else {}
     if "renamed" in details:
-        return f"{details['renamed']}. If that is its new name: gossip force-leave {quote(name)}"
+        return Verdict(
+            f"{details['renamed']}. If that is its new name: gossip force-leave {quote(name)}",
+            ("force-leave",),
+        )
     if "misfit" in details:
-        return f"It runs, but {details['misfit']}."
+        return Verdict(f"It runs, but {details['misfit']}.")
     if "isolated" in details:
-        return (
+        return Verdict(
             f"The cause is unknown: {details['isolated']}. Is the agent's own machine cut off? "
-            "gossip doctor"
+            "gossip doctor",
+            ("doctor",),
         )
     if "hangs" in details:
-        return f"Its process hangs: {details['hangs']}. Look at its machine, or restart it."
+        return Verdict(
+            f"Its process hangs: {details['hangs']}. Look at its machine, or restart it."
+        )
     if shown == "unstable":
-        return (
+        return Verdict(
             "It is unstable: it misses pings again and again, so lookups avoid it until it has "
             "been well for a while. Look at its network and its load."
         )
     refuted = sum(fact.kind == "refuted" and now - fact.at < HOUR for fact in why.facts)
     if refuted >= 3 and (status != "failed" or why.called == "connected"):
-        return "It answers, but late: look at its load and its health."
+        return Verdict("It answers, but late: look at its load and its health.")
     cut_off = [fact for fact in why.facts if fact.kind == "blocked" and now - fact.at < HOUR]
     if lost:
-        return f"It runs, but {lost}: gossip doctor {quote(name)}"
+        return Verdict(f"It runs, but {lost}: gossip doctor {quote(name)}", ("doctor",))
     elsewhere = [fact.detail for fact in why.facts if fact.kind == "elsewhere"]
     if elsewhere and status != "alive":
-        return f"It runs, but {elsewhere[-1]}: set `advertise` there."
+        return Verdict(f"It runs, but {elsewhere[-1]}: set `advertise` there.")
     if shown == "silent" and status == "alive":  # a suspect gets a more detailed answer below
-        return (
+        return Verdict(
             "It is silent: it answers no member right now, and will be marked as failed if that "
             "lasts."
         )
     if status == "alive" and cut_off:
-        return (
-            f"It runs, but {cut_off[-1].by} finds that {cut_off[-1].detail}: gossip doctor there."
+        return Verdict(
+            f"It runs, but {cut_off[-1].by} finds that {cut_off[-1].detail}: gossip doctor there.",
+            ("doctor",),
         )
     if status == "alive":
-        return ALIVE + (" It refuted the claims about it." if refuted else "")
+        return Verdict(ALIVE + (" It refuted the claims about it." if refuted else ""))
     if why.called == "refused":
-        return (
-            f"Its process is gone, its host answers. Start it, or: gossip force-leave {quote(name)}"
-        )
+        advice = f"Start it, or: gossip force-leave {quote(name)}"
+        return Verdict(f"Its process is gone, its host answers. {advice}", ("force-leave",))
     # An accuser's health score also worsens when it probes members that really are down. So blame
     # the accuser only if the TCP probe did not fail.
     unwell = [fact.by for fact in why.facts if fact.health > HEALTH_FINE]
     if unwell and why.called in ("", "connected"):
-        return f"{unwell[-1]}, who accuses it, is itself in trouble: gossip why {quote(unwell[-1])}"
+        return Verdict(
+            f"{unwell[-1]}, who accuses it, is itself in trouble: gossip why {quote(unwell[-1])}"
+        )
     if len(why.together) > 2:
         some = ", ".join(why.together[:5]) + (" ..." if len(why.together) > 5 else "")
-        return f"{len(why.together)} members failed at once: a switch, a zone, a partition? {some}"
+        return Verdict(
+            f"{len(why.together)} members failed at once: a switch, a zone, a partition? {some}"
+        )
     if why.called == "connected":
-        return "It runs, and TCP reaches it; its packets, which use UDP by default, may be lost."
+        return Verdict(
+            "It runs, and TCP reaches it; its packets, which use UDP by default, may be lost."
+        )
     for_good = f"If it is gone for good: gossip force-leave {quote(name)}"
     if_up = "If the host is up, run gossip doctor there."
-    return f"Its host, or the network to it, is down. {if_up} {for_good}"
+    return Verdict(
+        f"Its host, or the network to it, is down. {if_up} {for_good}", ("force-leave", "doctor")
+    )
 
 
 def explain_leave(kinds: Sequence[str]) -> str:

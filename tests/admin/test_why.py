@@ -10,7 +10,7 @@ import pytest
 
 import gossip
 from gossip import Fact
-from gossip._admin.why import explain, timeline
+from gossip._admin.why import conclude, explain, timeline
 from gossip._core import encode_message
 from gossip._runtime.diagnostics import remote_probe
 from gossip.cli.why import is_healthy, report
@@ -160,7 +160,13 @@ def why(
     ],
 )
 def test_the_first_explanation_that_fits_is_given(known: Why, verdict: str) -> None:
-    assert explain("db-3", known, NOW).startswith(verdict)
+    text, suggests = conclude("db-3", known, NOW)
+    assert text.startswith(verdict)
+    assert [*suggests] == [it for it in ("force-leave", "doctor") if f"gossip {it}" in text]
+
+
+def test_the_name_of_a_member_suggests_no_command() -> None:
+    assert conclude("gossip force-leave", Why(None, (), (), ""), NOW).suggests == ()
 
 
 def test_a_member_that_nothing_reaches_may_still_run() -> None:

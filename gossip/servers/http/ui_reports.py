@@ -9,6 +9,7 @@ from typing import Any
 
 from gossip import _internal
 from gossip._admin import app_view, commands
+from gossip._admin.connect.call_diagnosis import format_intention
 from gossip._admin.why import ALIVE
 from gossip._io.randomness import rng
 from gossip._io.tcp_probe import probe_tcp
@@ -85,7 +86,16 @@ async def _why(reading: Reading) -> Any:
     name = _unescaped(shown, (member.name for member in reading.admin.node.members()))
     why = await commands.why(reading.admin, name)
     verdict = "" if why["verdict"] == ALIVE else why["verdict"]
-    return {"story": why["story"], "verdict": to_jsonable(verdict)}
+    return {"story": why["story"], "verdict": to_jsonable(verdict), "suggests": why["suggests"]}
+
+
+async def _calls(reading: Reading) -> Any:
+    intentions = reading.admin.connect_manager.intentions.all()
+    rules = [
+        {"text": to_jsonable(format_intention(each)), "allowed": each.allowed}
+        for each in intentions
+    ]
+    return await commands.calls(reading.admin) | {"rules": rules}
 
 
 async def _keys(reading: Reading) -> list[str]:
@@ -112,7 +122,7 @@ def _apps_pause(reading: Reading) -> float:
 
 REPORTS = {
     "apps": Report(_apps, _apps_pause),
-    "calls": Report(lambda it: commands.calls(it.admin), _every(2.0)),
+    "calls": Report(_calls, _every(2.0)),
     "distances": Report(_distances, _every(5.0)),
     "doctor": Report(_doctor, _doctor_pause),
     # However many keys there are, listing them takes at most a tenth of the agent's time.

@@ -15,6 +15,8 @@ const warnings = lines("#call-warnings")
 const rules = lines("#call-rules")
 const callers = lines("#callers")
 
+const rule = ({ text, allowed }) => [text, [allowed ? "passing" : "critical", bdi(text)]]
+
 function caller({ source, destination, allowed, refused }) {
   const text = `${source} to ${destination}: ${digits(allowed)} allowed, ${digits(refused)} refused`
   return [`${source} ${destination}`, [refused ? "critical" : "passing", text]]
@@ -26,9 +28,7 @@ export function showCalls({ filter }) {
   if (!known) return
   warnings.show(known.warnings.map(text => [text, ["warning", text]]))
   $("#call-warnings").parentElement.hidden = !known.warnings.length
-  const status = text => (text.startsWith("allow") ? "passing" : "critical")
-  const found = known.rules.filter(text => filter(text))
-  rules.show(found.map(text => [text, [status(text), bdi(text)]]))
+  rules.show(known.rules.filter(each => filter(each.text)).map(rule))
   callers.show(known.callers.filter(each => filter(each.source, each.destination)).map(caller))
   $("#no-rules").hidden = known.rules.length > 0
   $("#no-callers").hidden = known.callers.length > 0

@@ -108,13 +108,11 @@ export function joining({ address, label, encrypted, datacenter }) {
   return words.join(" ")
 }
 
-/** The commands that help with a member. They are built here, not parsed from the verdict of
- * `gossip why`, into which a member's name could inject other commands. */
-export function commands(name, verdict) {
+/** The commands that help with a member: `gossip why`, and those that its verdict suggests. */
+export function commands(name, suggests = []) {
   const word = isPlain(name) ? name : `-- ${quoted(name)}`
-  const next = [`force-leave ${word}`, "doctor"]
-  const named = next.filter(each => verdict.includes(`gossip ${each.split(" ")[0]}`))
-  return [`why ${word}`, ...named].map(each => `gossip ${each}`)
+  const line = each => (each === "doctor" ? "gossip doctor" : `gossip ${each} ${word}`)
+  return ["why", ...suggests].map(line)
 }
 
 /** Describes a feed item: the status for its icon, a title and a text. */

@@ -315,6 +315,15 @@ async def test_the_name_of_an_app_is_learned_without_asking_its_failed_workers(m
 
 
 @pytest.mark.slow
+async def test_a_fault_of_a_workers_own_network_is_one_of_its_app():
+    async with server("a") as a, workers(own := a.services.node, "w") as [w]:
+        await until(lambda: any(map(runs_app, own.alive())))
+        w.node._require_open().problems.note("seeds", "", "no seed answers")
+        found = await Page(a).value("verdict", such=lambda it: it["checked_at"])
+    assert (found["level"], found["apps"][0]["workers"]) == ("FAIL", {"w": "FAIL"})
+
+
+@pytest.mark.slow
 async def test_the_finding_of_an_app_hides_no_other_with_its_code():
     async with server("a") as a, workers(own := a.services.node, "w") as [w]:
         await until(lambda: any(map(runs_app, own.alive())))

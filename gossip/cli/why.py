@@ -84,7 +84,7 @@ def command(
     response = {**as_json(name, why, now, lost), "log": log}
     if log is not None:
         response["verdict"] = f"The agent's log has {len(log)} such lines."
-    elif isinstance(result, LocalPool) and "gossip force-leave" in response["verdict"]:
+    elif isinstance(result, LocalPool) and "force-leave" in response["suggests"]:
         response["verdict"] += " (that command needs an agent)"
     if out.as_json:
         out.json(response)

@@ -21,7 +21,7 @@ README = block("README.md", "handover=views")
 DJANGO = Path(__file__).with_name("django_views.py").read_text()
 GUNICORN = f"--workers {WORKERS} --bind unix:http"  # with --preload, a reload keeps the old code
 SERVICES = {
-    "uvicorn": (SERVERS["uvicorn"], README),
+    "uvicorn": (f"{SERVERS['uvicorn']} --timeout-worker-healthcheck 60", README),
     "gunicorn": (f"gunicorn {MODULE}:app {GUNICORN} -k asgi", README),
     "django": (f"gunicorn views:application {GUNICORN}", DJANGO),
 }

@@ -18,7 +18,7 @@ from gossip._admin.context import AdminContext
 from gossip._admin.doctor import diagnose, problem_finding
 from gossip._admin.redaction import redacted, redacted_worker
 from gossip._admin.reports import status_of
-from gossip._admin.workers import Worker, app_digest, app_digests, ask_worker, runs_app
+from gossip._admin.workers import Worker, app_digest, app_digests, ask_worker, clients_of, runs_app
 from gossip._io.randomness import rng
 from gossip._io.socket_owner import find_listening_process
 from gossip._util.jsonable import to_jsonable
@@ -37,17 +37,6 @@ async def _ask(context: AdminContext, members: Sequence[gossip.Member]) -> list[
 def _keep_names(context: AdminContext, workers: Sequence[Worker]) -> None:
     names = (name for each in workers if each.report for name in each.report.apps)
     context.app_names.update({app_digest(name): name for name in names})
-
-
-def _clients(workers: Sequence[Worker]) -> set[tuple[str, str]]:
-    """The name of each member that only calls an app, with the digest of that app."""
-    return {
-        (each.member.name, app_digest(name))
-        for each in workers
-        if each.report
-        for name, app in each.report.apps.items()
-        if app.phase == "client"
-    }
 
 
 def _workers(node: gossip.Node, clients: Container[tuple[str, str]] = ()) -> list[gossip.Member]:
@@ -78,7 +67,7 @@ async def apps(context: AdminContext, counters: Counters) -> list[dict[str, Any]
     """Returns the summary of each app, with its `level`. Its functions have their rates since the
     last call with these `counters`, in place of their rows for each worker."""
     asked = await _ask(context, [it for it in _workers(context.node) if it.status != "failed"])
-    members = _workers(context.node, _clients(asked))
+    members = _workers(context.node, clients_of(asked))
     workers = {each.name: Worker(each) for each in members if each.status == "failed"}
     workers |= {each.member.name: await _with_pid(each, counters) for each in asked}
     rates = recent_rates(asked, counters)

@@ -108,22 +108,33 @@ class Catalog:
         self.pool.catalog.learn(CHECK, gossip.RecordChanged(record))
         self.feed.apply_catalog(self.pool.catalog, now)
 
+    def crash(self):
+        member = gossip.Member("b", gossip.Address("10.0.0.2", 7946), status=gossip.Status.FAILED)
+        event = gossip.MemberFailed(member, "a", 0, 0.0, "crashed")
+        self.pool.catalog.learn_members(event)
+        self.feed.apply_event(event, 2.0, 0.0)
+        self.feed.apply_catalog(self.pool.catalog, 2.0)
+
     def instance(self):
         return self.state.get("services", "web")["instances"]["b/web1"]
 
-    def headline(self):
-        return headline(self.state.rows("members"), self.state.rows("services"))
+    def headline(self, **more):
+        return headline(self.state.rows("members"), self.state.rows("services"), **more)
+
+
+def test_a_new_warning_comes_before_an_earlier_crash_that_has_cost_a_service_an_instance():
+    catalog = Catalog()
+    catalog.crash()
+    assert catalog.headline()["affected"] == 1
+    shop = app("shop", [finding("WARN", "s1")], s1="alive")
+    assert catalog.headline(apps=[shop])["kind"] == "app"
 
 
 def test_the_crash_of_a_member_replaces_the_output_of_its_failing_check():
     catalog = Catalog()
     catalog.report(1.0, "disk full")
     assert catalog.headline()["instance"]["problems"][0]["output"] == "disk full"
-    member = gossip.Member("b", gossip.Address("10.0.0.2", 7946), status=gossip.Status.FAILED)
-    event = gossip.MemberFailed(member, "a", 0, 0.0, "crashed")
-    catalog.pool.catalog.learn_members(event)
-    catalog.feed.apply_event(event, 2.0, 0.0)
-    catalog.feed.apply_catalog(catalog.pool.catalog, 2.0)
+    catalog.crash()
     found = catalog.headline()
     assert (found["kind"], found["why"]["cause"], found["affected"]) == ("failed", "crashed", 1)
     assert catalog.instance()["cut_off"] == "failed"

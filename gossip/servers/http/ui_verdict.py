@@ -14,7 +14,7 @@ from gossip._util.problem_codes import FAIL, LEVELS, NOTE, WARN
 from gossip.servers.http.ui_state import Row
 
 NEWS_SECONDS = 60.0
-"""For how long the failure of a member comes before warnings, if no service has suffered."""
+"""For how long the failure of a member comes before warnings, unless a service is down."""
 
 _STATUSES = {FAIL: "critical", WARN: "warning"}
 
@@ -75,7 +75,7 @@ def _concerns(known: Known) -> Iterator[Row]:
         yield failure
     yield from _of_findings(known, FAIL)
     yield from _of_nodes(known, FAIL)
-    if failure and (failure["affected"] or known.agent["now"] < failure["at"] + NEWS_SECONDS):
+    if failure and known.agent["now"] < failure["at"] + NEWS_SECONDS:
         yield failure
     yield from _of_services(known, WARN)
     if quiet := [it for it, row in known.members.items() if row["status"] in ("suspect", "silent")]:

@@ -23,14 +23,15 @@ def app_health(
     """Returns the level of the app and of each worker; a level is None if nothing is wrong.
 
     `fault` is the text of the worst finding, apart from failed members: they may have been
-    replaced long ago. `well` counts the workers without a problem.
+    replaced long ago. `well` counts the workers without a problem. A client is no worker.
 
     Args:
         statuses: those of the workers, by name.
         findings: those of the app, the worst first.
     """
     faults = [it for it in findings if it["level"] in (FAIL, WARN) and it["code"] != "members"]
-    levels = {name: WARN if each in _TROUBLED else None for name, each in statuses.items()}
+    serving = {name: each for name, each in statuses.items() if each != "client"}
+    levels = {name: WARN if each in _TROUBLED else None for name, each in serving.items()}
     for fault in reversed(faults):
         levels |= {name: fault["level"] for name in fault.get("workers", ()) if name in levels}
     levels |= {name: FAIL for name, each in statuses.items() if each in _LOST}

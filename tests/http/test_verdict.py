@@ -70,6 +70,11 @@ def test_an_app_is_down_if_no_worker_that_could_serve_answers(statuses, level, i
     assert (health["level"], health["is_down"]) == (level, is_down)
 
 
+def test_a_client_is_not_counted_as_a_worker():
+    [found] = headline(failed(5), apps=[app("site", w0="failed", w1="alive", c="client")])["apps"]
+    assert (found["well"], found["all"]) == (1, 2)
+
+
 def test_the_summary_of_an_app_whose_workers_have_all_failed_has_a_failure(monkeypatch):
     monkeypatch.setattr("gossip._admin.app_summary.runs_app", lambda *_: True)
     member = gossip.Member("w", gossip.Address("127.0.0.1", 1), status=gossip.Status.FAILED)

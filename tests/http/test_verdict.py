@@ -113,10 +113,11 @@ class Catalog:
         self.pool.catalog.learn(CHECK, gossip.RecordChanged(record))
         self.feed.apply_catalog(self.pool.catalog, now)
 
-    def crash(self):
+    def crash(self, *, is_deferred=False):
         member = gossip.Member("b", gossip.Address("10.0.0.2", 7946), status=gossip.Status.FAILED)
         event = gossip.MemberFailed(member, "a", 0, 0.0, "crashed")
-        self.pool.catalog.learn_members(event)
+        if not is_deferred:
+            self.pool.catalog.learn_members(event)
         self.feed.apply_event(event, 2.0, 0.0)
         self.feed.apply_catalog(self.pool.catalog, 2.0)
 
@@ -143,6 +144,14 @@ def test_the_crash_of_a_member_replaces_the_output_of_its_failing_check():
     found = catalog.headline()
     assert (found["kind"], found["why"]["cause"], found["affected"]) == ("failed", "crashed", 1)
     assert catalog.instance()["cut_off"] == "failed"
+
+
+def test_a_crash_replaces_the_output_of_a_check_while_the_catalog_defers_it():
+    catalog = Catalog()
+    catalog.report(1.0, "disk full")
+    catalog.crash(is_deferred=True)
+    found = catalog.headline()
+    assert (found["kind"], found.get("affected"), found.get("others")) == ("failed", 1, [])
 
 
 def test_the_output_of_a_check_has_the_time_at_which_it_arrived():

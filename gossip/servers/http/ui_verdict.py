@@ -109,7 +109,9 @@ def _failure(known: Known) -> Row | None:
     failed.sort(key=lambda each: each[1]["since"] or 0, reverse=True)
     names, latest = [name for name, _ in failed], failed[0][1]
     ill = _ill_services(known, FAIL)
-    affected = [it for it in ill if any(map(_has_failed, it["instances"].values()))]
+    affected = [
+        it for it in ill if any(_has_failed(known, one) for one in it["instances"].values())
+    ]
     return _concern(
         "failed",
         FAIL,
@@ -123,8 +125,9 @@ def _failure(known: Known) -> Row | None:
     )
 
 
-def _has_failed(instance: Row) -> bool:
-    return bool(instance["cut_off"] == "failed")
+def _has_failed(known: Known, instance: Row) -> bool:
+    """The catalog defers the failure of an agent, so the table of members may know it first."""
+    return "failed" in (instance["cut_off"], known.members.get(instance["node"], {}).get("status"))
 
 
 def _share(app: Row) -> Row:
@@ -141,7 +144,7 @@ def _of_services(known: Known, level: str) -> Iterator[Row]:
     """The services that suffer from something other than a failed member."""
     services, by_reason = [], dict[object, list[Row]]()
     for service in _ill_services(known, level):
-        instances = (it for it in service["instances"].values() if not _has_failed(it))
+        instances = (it for it in service["instances"].values() if not _has_failed(known, it))
         if ill := [each for each in instances if each["status"] == service["status"]]:
             services.append(service)
         for each in ill:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Container, Mapping, Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -18,7 +19,7 @@ from gossip._admin.context import AdminContext
 from gossip._admin.doctor import diagnose, problem_finding
 from gossip._admin.redaction import redacted, redacted_worker
 from gossip._admin.reports import status_of
-from gossip._admin.workers import Worker, app_digest, app_digests, ask_worker, clients_of, runs_app
+from gossip._admin.workers import Worker, app_digest, app_digests, ask_worker, runs_app
 from gossip._io.randomness import rng
 from gossip._io.socket_owner import find_listening_process
 from gossip._util.jsonable import to_jsonable
@@ -29,28 +30,35 @@ async def _ask(context: AdminContext, members: Sequence[gossip.Member]) -> list[
     """Leaves out the workers that did not answer because they have left meanwhile."""
     node = context.node
     workers = await ask_for_reports(node, members)
-    _keep_names(context, workers)
+    _remember(context, workers)
     staying = {each.name for each in node.members() if each.status not in ("leaving", "left")}
     return [redacted_worker(it) for it in workers if it.report or it.member.name in staying]
 
 
-def _keep_names(context: AdminContext, workers: Sequence[Worker]) -> None:
+def _remember(context: AdminContext, workers: Sequence[Worker]) -> None:
     names = (name for each in workers if each.report for name in each.report.apps)
     context.app_names.update({app_digest(name): name for name in names})
+    context.called_apps.update({it.member.name: it.called_apps for it in workers if it.report})
 
 
-def _workers(node: gossip.Node, clients: Container[tuple[str, str]] = ()) -> list[gossip.Member]:
-    """The members that belong to apps. One that has failed does so for `FAILED_WARNS_SECONDS`, and
-    for as long as its app has no other but `clients`."""
-    members = [each for each in node.members() if each.status != "left" and runs_app(each)]
+def _served_apps(context: AdminContext, member: gossip.Member) -> frozenset[str]:
+    """Tags do not tell a client from a worker, so one that has never reported counts as a worker."""
+    return app_digests(member).difference(context.called_apps.get(member.name, ()))
+
+
+def _workers(context: AdminContext) -> list[gossip.Member]:
+    """The members that belong to apps. A worker that has failed does so for `FAILED_WARNS_SECONDS`,
+    and for as long as no other serves its app."""
+    members = [each for each in context.node.members() if each.status != "left" and runs_app(each)]
     live = (each for each in members if each.status != "failed")
-    served = {it for each in live for it in app_digests(each) if (each.name, it) not in clients}
+    served = {it for each in live for it in _served_apps(context, each)}
     since = time.monotonic() - limits.FAILED_WARNS_SECONDS
-    return [
-        each
-        for each in members
-        if each.status != "failed" or each.since > since or not app_digests(each) <= served
-    ]
+
+    def is_missed(member: gossip.Member) -> bool:
+        own = _served_apps(context, member)
+        return bool(own if member.since > since else own - served)
+
+    return [each for each in members if each.status != "failed" or is_missed(each)]
 
 
 async def _with_pid(worker: Worker, counters: Counters) -> Worker:
@@ -66,8 +74,8 @@ async def _with_pid(worker: Worker, counters: Counters) -> Worker:
 async def apps(context: AdminContext, counters: Counters) -> list[dict[str, Any]]:
     """Returns the summary of each app, with its `level`. Its functions have their rates since the
     last call with these `counters`, in place of their rows for each worker."""
-    asked = await _ask(context, [it for it in _workers(context.node) if it.status != "failed"])
-    members = _workers(context.node, clients_of(asked))
+    asked = await _ask(context, [it for it in _workers(context) if it.status != "failed"])
+    members = _workers(context)
     workers = {each.name: Worker(each) for each in members if each.status == "failed"}
     workers |= {each.member.name: await _with_pid(each, counters) for each in asked}
     rates = recent_rates(asked, counters)
@@ -136,13 +144,7 @@ def overview(context: AdminContext, checked: Mapping[str | None, Any]) -> list[d
     checked: the `apps` of the last `checkup`. The list of members is newer, and overrides them.
     """
     members: dict[str | None, dict[str, str]] = {}
-    clients = {
-        (worker, app_digest(name))
-        for name, app in checked.items()
-        for worker, status in app["statuses"].items()
-        if name and status == "client"
-    }
-    for member in _workers(context.node, clients):
+    for member in _workers(context):
         for name in _apps_of(context, member):
             members.setdefault(name, {})[member.name] = status_of(member)
     found = []
@@ -168,13 +170,22 @@ async def by_member(context: AdminContext) -> dict[str, list[str | None]]:
 
 
 async def learn_names(context: AdminContext) -> bool:
-    """Asks one worker of each app whose name is unknown. Returns whether all names are known."""
+    """Asks one worker of each app whose name is unknown. Returns whether all names are known.
+
+    Also asks the only member of an app: if that is a client, its crash takes no app down.
+    """
     members, names = context.node.members(), context.app_names
     for digest in names.keys() - {it for each in members for it in app_digests(each)}:
         del names[digest]
+    running = {each.name for each in members if each.status != "left" and runs_app(each)}
+    for name in context.called_apps.keys() - running:
+        del context.called_apps[name]
     live = [each for each in members if each.status == "alive"]
     workers = {it: each for each in rng.sample(live, len(live)) for it in app_digests(each)}
     asked = {each.name: each for digest, each in workers.items() if digest not in names}
+    sizes = Counter(it for each in live for it in app_digests(each))
+    alone = (each for digest, each in workers.items() if sizes[digest] == 1)
+    asked |= {each.name: each for each in alone if each.name not in context.called_apps}
     await asyncio.gather(*(_ask_for_names(context, each) for each in asked.values()))
     return workers.keys() <= names.keys()
 
@@ -183,4 +194,4 @@ async def _ask_for_names(context: AdminContext, member: gossip.Member) -> None:
     """`_ask` would also wait for the failed workers that this one knows of."""
     node, seconds = context.node, limits.APP_NAME_SECONDS
     keys, label, able = node.keyring.keys, node.config.label, sends_reports(node, member)
-    _keep_names(context, [await ask_worker(member, keys, label, seconds, can_report=able)])
+    _remember(context, [await ask_worker(member, keys, label, seconds, can_report=able)])

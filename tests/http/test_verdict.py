@@ -81,6 +81,7 @@ def test_the_summary_of_an_app_whose_workers_have_all_failed_has_a_failure(monke
     [summary] = summarize([Worker(member)], "site", None)
     first = summary["findings"][0]
     assert (first["level"], first["text"][:16]) == ("FAIL", "app site is down")
+    assert "gossip force-leave" in first["text"]
 
 
 @pytest.mark.parametrize(
@@ -316,6 +317,22 @@ async def test_a_client_does_not_replace_the_failed_workers_of_its_app(monkeypat
             await until(lambda: sum(map(runs_app, own.alive())) == 2)
             [view] = await app_view.apps(a.page._admin, {})
     assert [each["name"] for each in view["workers"]] == ["client", "next"]
+
+
+@pytest.mark.slow
+async def test_a_killed_client_takes_no_app_down_but_a_worker_with_its_name_does():
+    async with server("a", **QUICK) as a, node("stays", own := a.services.node, **QUICK):
+        admin = a.page._admin
+        async with node("x", own, **QUICK) as client, site().app.run(client, serve=False):
+            await until(lambda: admin.app_names)
+            bind = str(client.address)
+            await client.close()
+        await until(lambda: own.member("x").status == "failed")
+        assert (app_view.overview(admin, {}), await app_view.apps(admin, {})) == ([], [])
+        async with workers(own, "x", bind=bind, **QUICK):
+            await until(lambda: admin.called_apps.get("x") == set())
+        await until(lambda: own.member("x").status == "failed")
+        assert [each["is_down"] for each in app_view.overview(admin, {})] == [True]
 
 
 @pytest.mark.slow

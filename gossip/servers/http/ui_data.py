@@ -134,6 +134,8 @@ class UIData:
         async for event in self._admin.node.events(*FEED_EVENTS, InternalUpdate):
             now = time.time()
             self.feed.apply_event(event, now, now - time.monotonic())
+            if isinstance(event, gossip.MemberJoined):  # a worker may take the name of a client
+                self._admin.called_apps.pop(event.member.name, None)
             self._members_changed.set()
             if len(self.feed.names) > 1:
                 self._has_peers.set()

@@ -192,6 +192,19 @@ async def test_the_first_sync_is_no_news_but_what_follows_is(monkeypatch):
     assert (item["kind"], item["nodes"][-1]) == ("joined", "c")
 
 
+async def test_the_first_members_are_news_at_an_agent_that_has_been_alone_for_long(monkeypatch):
+    monkeypatch.setattr(ui_data, "SYNC_SECONDS", 3600)
+    monkeypatch.setattr(ui_data, "ALONE_SECONDS", 0.0)
+    async with server("a") as a:
+        await until(lambda: a.page._has_synced)
+        async with services("b") as b:
+            await b.register("web", check=TTL(3600))
+            await b.node.join(str(a.services.node.address))
+            await until(lambda: a.page._state.get("services", "web"))
+            news = (await Page(a).changes("news"))["news"].values()
+    assert {each["kind"] for each in news} == {"joined", "registered"}
+
+
 @pytest.mark.slow
 async def test_an_app_keeps_its_name_and_its_failed_workers_although_no_page_was_open(monkeypatch):
     monkeypatch.setattr(limits, "FAILED_WARNS_SECONDS", 0)

@@ -31,6 +31,10 @@ CATALOG_INTERVAL = 0.25
 SYNC_SECONDS = 2.0
 """How long the records of the pool may take to follow its members into the tables."""
 
+ALONE_SECONDS = 45.0
+"""A pool calls an agent that has restarted within about this time, by default. So the members that
+come to one that has been alone for longer are new."""
+
 NAMES_PER_SECOND, NAMES_PAUSE_MAX = 100, 60.0
 """All agents ask the first worker of a new app for its name. They spread their requests to about
 `NAMES_PER_SECOND`, and repeat a failed one after at most `NAMES_PAUSE_MAX` seconds."""
@@ -154,8 +158,13 @@ class UIData:
         return (is_alone or node == to_jsonable(own.name)) and self._admin.ready()
 
     async def _await_first_sync(self) -> None:
-        await self._has_peers.wait()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(ALONE_SECONDS):
+                await self._has_peers.wait()
         with suppress(gossip.ClosedError):
+            if not self._has_peers.is_set() and self._admin.ready():
+                self._has_synced = not self._admin.not_synced()
+            await self._has_peers.wait()
             while not self._has_synced:
                 has_pool = self._has_pool()
                 await asyncio.sleep(SYNC_SECONDS)

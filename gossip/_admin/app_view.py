@@ -91,7 +91,11 @@ async def apps(context: AdminContext, counters: Counters) -> list[dict[str, Any]
         for worker in app["workers"]:
             worker["name"] = to_jsonable(worker["name"])
             worker.pop("unconnected", None)  # grows with the square of the workers in a partition
-    return found
+    return sorted(found, key=_worst_first)
+
+
+def _worst_first(app: Mapping[str, Any]) -> tuple[int, str]:
+    return [*LEVELS, None].index(app["level"]), app["name"] or ""
 
 
 async def checkup(context: AdminContext) -> dict[str, Any]:
@@ -156,7 +160,7 @@ def overview(context: AdminContext, checked: Mapping[str | None, Any]) -> list[d
         health = app_health(statuses, last["findings"])
         health["workers"] = to_jsonable(health["workers"])
         found.append({"name": name, "is_checked": name in checked, **health, **last["totals"]})
-    return sorted(found, key=lambda it: ([*LEVELS, None].index(it["level"]), it["name"] or ""))
+    return sorted(found, key=_worst_first)
 
 
 def _apps_of(context: AdminContext, member: gossip.Member) -> list[str | None]:

@@ -25,7 +25,7 @@ from tests.support.catalog_nodes import node, services
 from tests.support.dns_pool import Instance, Pool
 from tests.support.http_client import ask, server
 from tests.support.page_data import Page
-from tests.support.site_workers import site, workers
+from tests.support.site_workers import seats, site, worker, workers
 from tests.support.waiting import until
 
 NOW = 100_000.0
@@ -394,3 +394,16 @@ async def test_the_finding_of_an_app_hides_no_other_with_its_code():
         ("user", "WARN"),
         ("user", "WARN"),
     ]
+
+
+@pytest.mark.slow
+async def test_the_view_of_apps_begins_with_the_worst():
+    async with (
+        server("a") as a,
+        worker("well", own := a.services.node, seats),
+        workers(own, "ill") as [ill],
+    ):
+        await until(lambda: sum(map(runs_app, own.alive())) == 2)
+        ill.node._apps["site"].context.note_problem("overload", "count", "has a fault")
+        views = await app_view.apps(a.page._admin, {})
+    assert [each["name"] for each in views] == ["site", "seats"]

@@ -37,7 +37,7 @@ def reported_findings(
         for finding in _findings_of(worker.member, filter(is_news, worker.problems)):
             reporters.setdefault(finding, []).append(worker.member.name)
     found = [
-        replace(finding, text=printable(f"{listed(names)}: {finding.text}"), workers=(*names,))
+        replace(finding, text=_with_reporters(finding, names), workers=(*names,))
         for finding, names in reporters.items()
     ]
     # Waiting keys and late jobs come last, because most other faults also cause them.
@@ -48,6 +48,12 @@ def reported_findings(
         if wanted(it) and (worded := problem_finding(it))
     ]
     return [*_clock_findings(workers), *found, *shared]
+
+
+def _with_reporters(finding: Finding, names: Sequence[str]) -> str:
+    """The numbers in the text of a function's error are those of one worker, and no sum."""
+    each_of = "each of " if len(names) > 1 and finding.code == "function-error" else ""
+    return printable(f"{each_of}{listed(names)}: {finding.text}")
 
 
 def _clock_findings(workers: Sequence[Worker]) -> Iterator[Finding]:

@@ -64,7 +64,7 @@ async def overview(place: str) -> None:
         services[5].report("mailer", "warning", "412 mails wait")
         services[10].report("payments", "critical", "GET /health: 503 Service Unavailable")
         await services[11].node.close()
-        await tab.size(1180, 700)
+        await tab.size(1180, 740)
         await tab.open(f"http://{server.address}/ui")
         await tab.until("document.querySelector('#news').textContent.includes('node-12 failed')")
         await tab.until(r"/Round trip\d/.test(document.querySelector('#facts').textContent)")

@@ -167,6 +167,27 @@ def test_the_output_of_a_check_has_the_time_at_which_it_arrived():
     assert sorted(it["at"] for it in catalog.instance()["problems"]) == [20, 30]
 
 
+def test_a_service_in_maintenance_is_a_note_unless_a_check_fails_too():
+    catalog = Catalog()
+    catalog.report(1.0, "", id="planned", type="maintenance", notes="new disk")
+    found = catalog.headline()
+    assert (found["kind"], found["level"]) == ("maintenance", "NOTE")
+    assert (found["names"], found["node"], found["check"]["notes"]) == (["web"], "b", "new disk")
+    catalog.report(2.0, "disk full")
+    assert catalog.headline()["level"] == "FAIL"
+
+
+def test_an_instance_in_maintenance_does_not_hide_the_warning_of_another():
+    catalog = Catalog()
+    catalog.report(1.0, "", id="planned", type="maintenance", notes="new disk")
+    check = Check("up", "up", Health.WARNING, "slow", service_id="web0")
+    record = gossip.Record("a", CHECK + "up", write_check(check))
+    catalog.pool.catalog.learn(CHECK, gossip.RecordChanged(record))
+    catalog.feed.apply_catalog(catalog.pool.catalog, 2.0)
+    found = catalog.headline()
+    assert (found["kind"], found["level"], found["nodes"]) == ("services", "WARN", ["a"])
+
+
 def test_the_feed_calls_maintenance_by_its_name():
     catalog = Catalog()
     catalog.report(1.0, "", service_id="", type="maintenance", notes="new disk")

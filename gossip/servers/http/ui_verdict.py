@@ -82,6 +82,7 @@ def _concerns(known: Known) -> Iterator[Row]:
         yield _concern("quiet", WARN, names=quiet)
     yield from _of_nodes(known, WARN)
     yield from _of_findings(known, WARN)
+    yield from _of_service_maintenance(known)
     if failure:
         yield failure
     if known.agent["isolated"]:
@@ -141,11 +142,14 @@ def _ill_services(known: Known, level: str) -> list[Row]:
 
 
 def _of_services(known: Known, level: str) -> Iterator[Row]:
-    """The services that suffer from something other than a failed member."""
+    """The services that suffer from something other than a failed member or maintenance."""
     services, by_reason = [], dict[object, list[Row]]()
-    for service in _ill_services(known, level):
+    # A service has the status of its worst instance, which must not hide the warning of another.
+    for service in _ill_services(known, FAIL) + _ill_services(known, WARN):
         instances = (it for it in service["instances"].values() if not _has_failed(known, it))
-        if ill := [each for each in instances if each["status"] == service["status"]]:
+        if ill := [
+            it for it in instances if it["status"] == _STATUSES[level] and not _is_planned(it)
+        ]:
             services.append(service)
         for each in ill:
             for reason in _reasons(each):
@@ -161,6 +165,21 @@ def _of_services(known: Known, level: str) -> Iterator[Row]:
             instance=first[0],
             nodes=sorted({each["node"] for each in first if not each["cut_off"]}),
             has_more=bool(others),
+        )
+
+
+def _is_planned(instance: Row) -> bool:
+    """Whether maintenance is all that takes it out of service."""
+    types = {each["type"] for each in instance["problems"] if each["status"] == "critical"}
+    return types == {"maintenance"} and not instance["cut_off"]
+
+
+def _of_service_maintenance(known: Known) -> Iterator[Row]:
+    instances = (it for each in _ill_services(known, FAIL) for it in each["instances"].values())
+    if planned := [*filter(_is_planned, instances)]:
+        names, first = [*dict.fromkeys(each["name"] for each in planned)], planned[0]
+        yield _concern(
+            "maintenance", NOTE, names=names, node=first["node"], check=first["problems"][0]
         )
 
 
@@ -185,6 +204,7 @@ def _of_nodes(known: Known, level: str) -> Iterator[Row]:
             "maintenance" if is_planned else "nodes",
             NOTE if is_planned else level,
             names=[each["name"] for each in ill],
+            node=ill[0]["name"],
             check=checks[0],
             checks=len(checks),
         )

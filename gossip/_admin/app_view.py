@@ -42,7 +42,7 @@ def _remember(context: AdminContext, workers: Sequence[Worker]) -> None:
 
 
 def _served_apps(context: AdminContext, member: gossip.Member) -> frozenset[str]:
-    """Tags do not tell a client from a worker, so one that has never reported counts as a worker."""
+    """Tags do not tell a client from a worker, so one without a report counts as a worker."""
     return app_digests(member).difference(context.called_apps.get(member.name, ()))
 
 

@@ -4,6 +4,10 @@
 cdef object new_object = object.__new__
 
 
+class DroppedField(str):
+    """The text of a loss, with the name of its field."""
+
+
 @cython.final
 @cython.internal
 cdef class Field:
@@ -155,7 +159,10 @@ cdef class Record(Converter):
         return 0
 
     cdef int lose_field(self, Reader r, name) except -1:
-        r.lose(f"{self.kind.__name__} has no field {repr(name)[:100]} here, so that is dropped")
+        kind, shown = self.kind.__name__, repr(name)[:100]
+        loss = DroppedField(f"{kind} has no field {shown} here, so that is dropped")
+        loss.field = kind + "." + shown.strip("'")
+        r.lose(loss)
         return 0
 
     cdef int note_missing(self, Reader r, dict values) except -1:

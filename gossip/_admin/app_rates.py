@@ -10,7 +10,7 @@ from typing import TypeAlias
 
 from gossip._admin.app_summary import latency
 from gossip._admin.workers import Worker
-from gossip._runtime.diagnostics.report_request import AppReport, Fields, Report, number
+from gossip._runtime.remote.report_request import AppReport, Fields, Report, number
 
 NEW_SECONDS = 10.0
 """All that a worker has counted is recent if it is this young. Others need an earlier report."""

@@ -14,8 +14,8 @@ from gossip._admin import limits
 from gossip._admin.doctor import connectivity_findings
 from gossip._admin.reports import Checkup, PoolMember, Why, status_of
 from gossip._io.tcp_probe import probe_tcp
-from gossip._runtime.diagnostics import remote_probe
 from gossip._runtime.diagnostics.config_mismatch import remedy
+from gossip._runtime.remote import remote_probe
 from gossip._util.jsonable import to_jsonable
 from gossip.evidence import Evidence, Fact
 

@@ -10,7 +10,7 @@ from gossip._app.feature import Feature
 from gossip._app.metrics import Description
 from gossip._app.ownership.feature import Ownership
 from gossip._link.channel import announces
-from gossip._runtime.diagnostics.report_request import FAILED_REPORTED_MAX
+from gossip._runtime.remote.report_request import FAILED_REPORTED_MAX
 from gossip.errors import ArgumentError
 from gossip.members import Member
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from gossip.members import Address, Member, Status, encode_name
 
 if TYPE_CHECKING:
-    from gossip._runtime.drivers.asyncio_driver import Driver
+    from gossip._runtime.drivers.driver import Driver
 
 
 class MemberView(NamedTuple):

@@ -23,7 +23,7 @@ from gossip.events import MessageReceived
 from gossip.members import Address
 
 if TYPE_CHECKING:
-    from gossip._runtime.drivers.asyncio_driver import Driver
+    from gossip._runtime.drivers.driver import Driver
 
 NO_READER: Final = b"\0"
 BUSY: Final = b"\1"

@@ -13,7 +13,7 @@ from gossip._util.text import printable
 from gossip.members import Address, Status
 
 if TYPE_CHECKING:
-    from gossip._runtime.drivers.asyncio_driver import Driver
+    from gossip._runtime.drivers.driver import Driver
 
 OPEN_THE_PORT = "let TCP pass to that port, in all firewalls and port mappings"
 NO_ANSWER = "it does not complete the handshake, and may be overloaded; see its log"

@@ -21,7 +21,7 @@ from typing import Any
 
 from gossip._io import clock
 from gossip._link.manager import Links
-from gossip._runtime.diagnostics import report_request
+from gossip._runtime.remote import report_request
 from gossip._topics import limits
 from gossip._topics.gap_detection import GapTracker
 from gossip.errors import GossipError

@@ -11,7 +11,7 @@ from gossip._core import Swim
 from gossip._core_events import packed
 from gossip._native.sim import PORT
 from gossip._native.udp import WAITING
-from gossip._runtime.drivers.asyncio_driver import Driver
+from gossip._runtime.drivers.driver import Driver
 from gossip._runtime.drivers.streams import NEVER, Handover, PortProtocol
 from gossip._virtual.host import CURRENT_PROCESS
 from gossip.errors import ClosedError

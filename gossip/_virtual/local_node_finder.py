@@ -6,7 +6,7 @@ import asyncio
 
 from gossip._io import limits
 from gossip._runtime.drivers import local_node_finder
-from gossip._runtime.drivers.asyncio_driver import Driver
+from gossip._runtime.drivers.driver import Driver
 from gossip._virtual.host import CURRENT_PROCESS
 from gossip.config import Config, Default
 from gossip.members import Address

@@ -30,7 +30,7 @@ from gossip.config import Config, SeedFunction
 from gossip.members import Address, split_seed
 
 if TYPE_CHECKING:
-    from gossip._runtime.drivers.asyncio_driver import Driver
+    from gossip._runtime.drivers.driver import Driver
     from gossip._runtime.drivers.thread_driver import MakeDriver
     from gossip.memberlist import Memberlist
 

@@ -23,7 +23,7 @@ from gossip._io.limits import DISK_END_SECONDS
 from gossip._io.randomness import rng
 from gossip._io.tasks import cancel_and_wait, in_background, spawn
 from gossip._io.timeouts import wait_at_most
-from gossip._runtime.diagnostics.remote_probe import tcp_ping_error
+from gossip._runtime.remote.remote_probe import tcp_ping_error
 from gossip._util.text import printable
 from gossip.agent.component import Component, Context
 from gossip.agent.seed_command import SeedCommand

@@ -15,7 +15,7 @@ from typing import Any
 
 import gossip
 from gossip._io.seed_functions import static_seeds
-from gossip._runtime.diagnostics.remote_probe import is_bare, pool_of
+from gossip._runtime.remote.remote_probe import is_bare, pool_of
 from gossip.members import DEFAULT_PORT
 
 PROBE_TIMEOUT = 1.0

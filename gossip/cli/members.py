@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from gossip._admin.reports import member_to_json, status_of
-from gossip._runtime.diagnostics.remote_probe import pool_at
+from gossip._runtime.remote.remote_probe import pool_at
 from gossip._util.text import counted, printable
 from gossip.cli import _options
 from gossip.cli._agentless_fallback import LocalPool, call_agent_or_node

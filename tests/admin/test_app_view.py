@@ -10,7 +10,7 @@ from gossip._admin import app_view
 from gossip._admin.app_rates import recent_rates
 from gossip._admin.context import AdminContext
 from gossip._admin.workers import Worker, runs_app
-from gossip._runtime.diagnostics.report_request import AppReport, Report
+from gossip._runtime.remote.report_request import AppReport, Report
 from gossip._store.rows import StoreError
 from tests.support.catalog_nodes import node
 from tests.support.site_workers import site, workers

@@ -19,8 +19,8 @@ from gossip._admin import file_problems
 from gossip._admin.doctor import diagnose, summary, unchecked_codes
 from gossip._admin.pool_problems import pool_problems
 from gossip._admin.why import explain
-from gossip._runtime.diagnostics import remote_probe
-from gossip._runtime.diagnostics.report_request import decode_problem
+from gossip._runtime.remote import remote_probe
+from gossip._runtime.remote.report_request import decode_problem
 from gossip._serf.tags import encode_tags
 from gossip.cli._output import Output
 from gossip.cli.doctor import report

@@ -12,7 +12,7 @@ import gossip
 from gossip import Fact
 from gossip._admin.why import conclude, explain, timeline
 from gossip._core import encode_message
-from gossip._runtime.diagnostics import remote_probe
+from gossip._runtime.remote import remote_probe
 from gossip.cli.why import is_healthy, report
 from gossip.rpc import Client, PoolMember, Why
 from tests.support import nodes

@@ -7,7 +7,7 @@ import pytest
 import gossip.sim
 from gossip._admin.app_summary import summarize
 from gossip._admin.workers import Worker, app_problems
-from gossip._runtime.diagnostics.report_request import decode_response, encode_request
+from gossip._runtime.remote.report_request import decode_response, encode_request
 from tests.app.counters import URL
 from tests.app.pool import on
 from tests.app.versions import ITEMS, Deploys, function, shop, with_and_without_store

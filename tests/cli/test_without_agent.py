@@ -13,7 +13,7 @@ from click.testing import CliRunner
 
 import gossip
 from gossip._admin import worker_findings
-from gossip._runtime.diagnostics import records_request
+from gossip._runtime.remote import records_request
 from gossip.catalog import Services
 from gossip.cli import _agentless_fallback
 from gossip.cli._agentless_fallback import LocalPool

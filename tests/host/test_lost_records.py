@@ -15,7 +15,7 @@ import gossip
 import gossip.blocking
 from gossip._admin.connect.manager import FILE_ACTION
 from gossip._io.limits import RELOAD_SECONDS
-from gossip._runtime.diagnostics.lost_records import warn_if_lost
+from gossip._runtime.storage.lost_records import warn_if_lost
 from gossip._serf.tags import STATE, encode_tags
 from gossip.catalog import external_nodes, intention_store, kv
 from gossip.members import Address, Member, Status

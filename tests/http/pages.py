@@ -11,7 +11,7 @@ import pytest
 
 import gossip
 from gossip._admin.workers import runs_app
-from gossip._runtime.diagnostics import remote_probe
+from gossip._runtime.remote import remote_probe
 from tests.support.browser import CHROMIUM, new_tab
 from tests.support.catalog_nodes import node
 from tests.support.waiting import until

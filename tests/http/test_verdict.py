@@ -13,7 +13,7 @@ from gossip._admin import app_view, commands, limits
 from gossip._admin.app_health import app_health
 from gossip._admin.app_summary import summarize
 from gossip._admin.workers import Worker, runs_app
-from gossip._runtime.diagnostics import remote_probe
+from gossip._runtime.remote import remote_probe
 from gossip._util.problem_codes import LEVELS
 from gossip.catalog import TTL, Check, Health
 from gossip.catalog.records import CHECK, write_check

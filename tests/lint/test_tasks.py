@@ -12,7 +12,7 @@ AWAITED = re.compile(
     r"gossip/(?:_io/(?:tasks|loop_call)|_virtual/(?:process_scheduler|world)"
     r"|_host/long_start|cli/(?:connect|demo/\w+)|mesh/(?:local_credentials|sockets)"
     r"|consensus/(?:blocking|engine_process|group)"
-    r"|_runtime/(?:diagnostics/remote_probe|drivers/(?:loop_thread|streams))"
+    r"|_runtime/(?:remote/remote_probe|drivers/(?:loop_thread|streams))"
     r"|_runtime/join/(?:joiner|direct_leave|local_join|retry_join)"
     r"|servers/http/(?:endpoints/(?:failover|snapshot)|wan/(?:connection_pool|forwarder)))\.py"
 )

@@ -207,7 +207,7 @@ async def test_a_peer_that_does_not_read_its_reply_is_cut_off(
 ) -> None:
     # Only the time to read is short; the core's time for the request stays long.
     monkeypatch.setattr(
-        "gossip._runtime.drivers.asyncio_driver.Streams",
+        "gossip._runtime.drivers.driver.Streams",
         lambda loop, _, *callbacks: Streams(loop, 0.1, *callbacks),
     )
     async with node("a", enable_compression=False) as a:

@@ -13,7 +13,7 @@ import pytest
 import gossip
 from gossip._core import encode_message
 from gossip._io import limits
-from gossip._runtime.diagnostics import remote_probe
+from gossip._runtime.remote import remote_probe
 from tests.support.nodes import SECONDS_MAX, next_of, node, serf_node
 from tests.support.processes import process
 from tests.support.stream_fuzz import PING, PUSH_PULL

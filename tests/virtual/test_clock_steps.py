@@ -11,7 +11,7 @@ import gossip
 import gossip.sim
 from gossip._admin.pool_problems import pool_problems
 from gossip._admin.workers import Worker, app_problems
-from gossip._runtime.diagnostics.report_request import decode_response, encode_request
+from gossip._runtime.remote.report_request import decode_response, encode_request
 from tests.app.pool import on
 
 HOUR = 3600

@@ -9,7 +9,7 @@ import gossip.sim
 from gossip._link import limits
 from gossip._link.dialer import Dialer
 from gossip._link.sockets import ConnectError, Sockets
-from gossip._runtime.drivers.asyncio_driver import Driver
+from gossip._runtime.drivers.driver import Driver
 from gossip._topics.link_service import TopicService
 
 from .topic_pool import Log, listener, pool

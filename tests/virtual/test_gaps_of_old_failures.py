@@ -6,7 +6,7 @@ import pytest
 
 import gossip
 import gossip.sim
-from gossip._runtime.diagnostics import report_request
+from gossip._runtime.remote import report_request
 from gossip._topics.limits import RECENT_FAILURE_SECONDS
 from tests.virtual.idle_hours import HOUR, idle_for
 

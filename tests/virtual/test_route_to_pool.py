@@ -12,8 +12,8 @@ from gossip._io import addresses
 from gossip._runtime.address.advertised import AdvertiseAddress
 from gossip._runtime.address.probes import PathProbe
 from gossip._runtime.address.route_to_pool import RouteToPool
-from gossip._runtime.diagnostics import remote_probe
 from gossip._runtime.join.joiner import Joiner
+from gossip._runtime.remote import remote_probe
 
 LAN, VPN = "10.1.0.2", "100.64.0.2"
 

@@ -10,7 +10,7 @@ import asyncio
 from gossip._io import limits
 from gossip._io.timeouts import wait_at_most
 from gossip._runtime.address.probes import PathProbe, is_live
-from gossip._runtime.drivers.asyncio_driver import Driver
+from gossip._runtime.drivers.driver import Driver
 from gossip.members import Address, Member, Status
 
 _PINGS = 2

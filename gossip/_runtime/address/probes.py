@@ -10,8 +10,8 @@ from functools import partial
 from gossip._io import addresses, limits
 from gossip._io.randomness import rng
 from gossip._io.timeouts import stall_tolerant_timeout
-from gossip._runtime.diagnostics import remote_probe
-from gossip._runtime.drivers.asyncio_driver import Driver
+from gossip._runtime.drivers.driver import Driver
+from gossip._runtime.remote import remote_probe
 from gossip.config import Config
 from gossip.errors import GossipError, RequestError
 from gossip.members import Address, Member, Status, encode_name

@@ -18,7 +18,7 @@ from gossip._io.timeouts import wait_at_most
 from gossip._runtime.address.choice import Action, Observation
 from gossip._runtime.address.first_choice import FirstChoice
 from gossip._runtime.address.probes import PATHS_PROBED, PathProbe, is_live
-from gossip._runtime.drivers.asyncio_driver import Driver
+from gossip._runtime.drivers.driver import Driver
 from gossip._runtime.join.joiner import Joiner
 from gossip.config import Config
 from gossip.events import Event, MemberFailed, MemberJoined, MemberLeft, MemberUpdated

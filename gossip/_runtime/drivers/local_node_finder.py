@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from gossip._io import limits, local_nodes, shared_port
 from gossip._io.addresses import is_reachable, is_unspecified, local_addresses
-from gossip._runtime.drivers.asyncio_driver import Driver
+from gossip._runtime.drivers.driver import Driver
 from gossip.config import Config
 from gossip.members import AGENT_VERSION, Address
 
@@ -72,7 +72,7 @@ class Machine:
 
     async def ping(self, address: Address, driver: Driver) -> str:
         """Returns `answered`, `refused` or `silent`."""
-        from gossip._runtime.diagnostics.remote_probe import ping  # most starts need no ping
+        from gossip._runtime.remote.remote_probe import ping  # most starts need no ping
 
         keys, label = driver.keyring.keys, self._config.label
         return await ping(address, keys, label, limits.LOCAL_PING_SECONDS)

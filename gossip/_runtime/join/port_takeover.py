@@ -15,7 +15,7 @@ from contextlib import ExitStack, closing, suppress
 
 from gossip._core import Envelope, encode_message
 from gossip._io import limits, local_nodes, shared_port
-from gossip._runtime.drivers.asyncio_driver import Driver
+from gossip._runtime.drivers.driver import Driver
 from gossip._runtime.drivers.sockets import open_sockets
 from gossip._runtime.join.joiner import Joiner
 from gossip.config import Config

@@ -1,1 +1,2 @@
-"""What a node saves on disk: Serf's snapshot and the replicated state."""
+"""What outlives a node: Serf's snapshot, and the replicated state on disk, in the store or at
+another worker."""

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from gossip._admin.doctor import Finding, nft_accept_rule
 from gossip._admin.mtu_probe import MtuProbe
-from gossip._runtime.diagnostics import remote_probe
+from gossip._runtime.remote import remote_probe
 from gossip.members import Address
 
 PACKET_SIZE = 1400

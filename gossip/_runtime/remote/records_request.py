@@ -10,7 +10,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from gossip._runtime.diagnostics.report_request import MARK
+from gossip._runtime.remote.report_request import MARK
 from gossip.members import Address, Member, Status
 from gossip.records import Record
 

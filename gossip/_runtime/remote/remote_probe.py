@@ -19,7 +19,7 @@ from gossip._core import (
 )
 from gossip._io.seed_resolver import SeedError, parse_seed, resolve
 from gossip._io.timeouts import stall_tolerant_timeout
-from gossip._runtime.diagnostics import records_request, report_request
+from gossip._runtime.remote import records_request, report_request
 from gossip.errors import RequestError
 from gossip.members import AGENT_VERSION, Address, Member, Status, encode_name
 

@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from gossip._io import clock, limits
-from gossip._runtime.diagnostics import records_request
+from gossip._runtime.remote import records_request
 from gossip._serf.tags import STATE, internal_tags
 from gossip._util.text import counted
 from gossip.errors import GossipError

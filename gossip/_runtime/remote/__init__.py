@@ -1,0 +1,1 @@
+"""Requests to a node from outside its pool: pings, its report, and its records."""

@@ -23,13 +23,13 @@ async def by_set(node, store, allowed):
 
 
 async def by_config_entry(node, store, allowed):
-    pool = SimpleNamespace(
-        desk=SimpleNamespace(require_joined=lambda: None),
+    context = SimpleNamespace(
+        admin=SimpleNamespace(require_joined=lambda: None),
         services=SimpleNamespace(node=node),
         calls=SimpleNamespace(store=store, intentions=Intentions(node, book=store)),
     )
     entry = [Intention("web", "db", allowed)]
-    await config_entries._replace(pool, SimpleNamespace(query={}), "db", entry)
+    await config_entries._replace(context, SimpleNamespace(query={}), "db", entry)
 
 
 writers = pytest.mark.parametrize(

@@ -171,7 +171,7 @@ async def test_a_revoked_folder_is_refused_to_a_waiting_query_and_to_a_running_u
         )
         assert b" 100 " in await reader.readuntil(b"\r\n\r\n")
         await until(lambda: len(server.api._waits) == 2)
-        server.take("full", "", TOKENS, kv_read=READ, kv_write=[("ci", "release")])
+        server.set_tokens("full", "", TOKENS, kv_read=READ, kv_write=[("ci", "release")])
         writer.write(b"x")
         assert b" 403 " in await reader.readline()
         writer.close()
@@ -212,7 +212,7 @@ async def test_a_service_renews_and_destroys_only_its_own_sessions():
         for session in others:
             assert await status(server, "db", f"PUT session/renew/{session}") == 404
             assert await status(server, "db", f"PUT session/destroy/{session}") == 403
-        server.take("full", "", {"db": "new"}, kv_write=[("db", "another/")])
+        server.set_tokens("full", "", {"db": "new"}, kv_write=[("db", "another/")])
         assert await status(server, "new", f"PUT session/renew/{own}") == 200
         assert await status(server, "new", f"PUT session/destroy/{own}") == 200
         assert await status(server, "full", f"PUT session/destroy/{others[0]}") == 200
@@ -222,7 +222,7 @@ async def test_a_service_renews_and_destroys_only_its_own_sessions():
 async def test_a_token_that_two_services_share_has_the_grants_and_sessions_of_both():
     async with granting(FakeGroup()) as server:
         sessions = [await new_session(server, token) for token in ("db", "ci")]
-        server.take("full", "", {"db": "both", "ci": "both"}, kv_write=WRITE)
+        server.set_tokens("full", "", {"db": "both", "ci": "both"}, kv_write=WRITE)
         lines = (
             "PUT kv/release",
             "PUT kv/service/db/a",

@@ -55,7 +55,7 @@ async def test_the_response_the_log_and_the_doctor_name_the_user_and_the_setting
         assert caplog.text.count(remedy) == 1
         [finding] = await findings(a)
         assert (NAME in str(finding), "http_users" in str(finding)) == (True, True)
-        a.context.servers["http"].take("", "", users=[NAME])
+        a.context.servers["http"].set_tokens("", "", users=[NAME])
         assert (await writes(a, NOBODY), await findings(a)) == (True, [])
 
 
@@ -75,7 +75,7 @@ async def test_where_netlink_is_forbidden_a_reload_to_local_users_fails_closed(a
         async with agent("a", **(token if access == "token" else {"http_users": ["*"]})) as a:
             assert (await a.ask("kv/color?token=full", b"red", user=NOBODY)).status == 200
             with pytest.raises(gossip.ConfigError, match="AF_NETLINK"):
-                a.context.servers["http"].take("", "")
+                a.context.servers["http"].set_tokens("", "")
             refused = await a.ask("kv/color?token=full", b"red", user=NOBODY)
             assert (refused.status, "MASQUERADE" in refused.text) == (403, True)
 
@@ -129,7 +129,7 @@ async def test_a_connection_is_looked_up_once_until_its_user_is_taken_off_the_li
         server, index = a.context.servers["http"], (await a.ask("kv/color")).index
         watch = asyncio.create_task(a.ask(f"kv/color?index={index}", user=NOBODY))
         await until(lambda: server.api._waits)
-        server.take("", "")
+        server.set_tokens("", "")
         await a.ask("kv/color", b"a secret")
         assert (await status_on(streams), (await watch).status) == (403, 403)
         streams[1].close()

@@ -92,7 +92,7 @@ async def test_an_agent_whose_only_seed_is_itself_has_all_data(tmp_path, has_oth
     own = f"{own_loopback(1)}:7946"
     seeds = [own, f"{own_loopback(2)}:7946"][: 1 + has_other_seed]
     async with server("a", bind=own, seeds=lambda: seeds) as a:
-        a.api._context.desk.ready = lambda: True
+        a.api._context.admin.ready = lambda: True
         await ask(a.address, "kv/some", b"1")
         saved = await run(a, "save", tmp_path / "snap")
         assert (saved.exit_code, "may be incomplete" in saved.stderr) == (code, has_other_seed)

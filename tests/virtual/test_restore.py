@@ -47,7 +47,7 @@ async def by_restore(node):
 
 async def put_entry(node, intentions):
     pool = pool_of(node)
-    pool.desk = SimpleNamespace(require_joined=lambda: None)
+    pool.admin = SimpleNamespace(require_joined=lambda: None)
     pool.calls.intentions = Intentions(node)
     await config_entries._replace(pool, SimpleNamespace(query={}), "db", intentions)
 

@@ -11,9 +11,9 @@ from gossip.servers.http.handler_types import Handler, HandlerContext, Request
 def saves_records(handler: Handler) -> Handler:
     """For a write of shared records: keys, intentions and external nodes."""
 
-    async def write(pool: HandlerContext, request: Request) -> Any:
-        async with pool.desk.saving_records():
-            return await handler(pool, request)
+    async def write(context: HandlerContext, request: Request) -> Any:
+        async with context.admin.saving_records():
+            return await handler(context, request)
 
     return write
 
@@ -21,8 +21,8 @@ def saves_records(handler: Handler) -> Handler:
 def saves_registrations(handler: Handler) -> Handler:
     """For a change of this agent's services or checks."""
 
-    async def write(pool: HandlerContext, request: Request) -> Any:
-        async with pool.desk.saving_registrations():
-            return await handler(pool, request)
+    async def write(context: HandlerContext, request: Request) -> Any:
+        async with context.admin.saving_registrations():
+            return await handler(context, request)
 
     return write

@@ -49,8 +49,8 @@ class Restore:
         unconfirmed: after `write`, why other members may lack its records; or "".
     """
 
-    def __init__(self, pool: HandlerContext, data: bytes) -> None:
-        self._context, self._data = pool, data
+    def __init__(self, context: HandlerContext, data: bytes) -> None:
+        self._context, self._data = context, data
         self.keys = 0
         self.unconfirmed = ""
         self._intentions: dict[str, bytes] = {}
@@ -64,11 +64,11 @@ class Restore:
 
     async def check(self) -> None:
         """Raises HTTPError or GossipError if the whole snapshot does not fit into the pool."""
-        pool = self._context
-        self._plan(UNFINISHED, pool.node_name.encode(errors="replace"))
+        context = self._context
+        self._plan(UNFINISHED, context.node_name.encode(errors="replace"))
         names = await self._check_rows()
         changes = self._intention_changes()
-        rules = pool.calls.store.records_for(changes) if changes else {}
+        rules = context.calls.store.records_for(changes) if changes else {}
         async for key, value in _paced(self._external.items()):
             self._plan(key, value)
         without_rules = self._added
@@ -77,8 +77,8 @@ class Restore:
         in_reserve = RESERVE_BYTES
         if self._needs_room:
             in_reserve = min(self._added - without_rules, RESERVE_BYTES - self._last_added)
-        for prefix in (EXTERNAL, KEY) if pool.group is None else (EXTERNAL,):
-            for keys in pool.shared.scan(prefix):
+        for prefix in (EXTERNAL, KEY) if context.group is None else (EXTERNAL,):
+            for keys in context.shared.scan(prefix):
                 for key in {*keys} - names:
                     names.add(key)  # a scan can repeat a key
                     self._obsolete.append(key)
@@ -86,7 +86,7 @@ class Restore:
                 await asyncio.sleep(0)
         # A write is accepted while any capacity is left, so the last write may exceed the capacity.
         # Its size is therefore not counted.
-        lacking = self._added - self._last_added - self._freed - pool.shared.room
+        lacking = self._added - self._last_added - self._freed - context.shared.room
         self._needs_reserve = lacking > 0
         if (lacking := lacking - in_reserve) > 0:
             raise HTTPError(

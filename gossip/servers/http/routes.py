@@ -106,7 +106,7 @@ def _method_not_allowed(method: str, methods: Iterable[str]) -> Handler:
     status, body = (200, b"") if method == "OPTIONS" else (405, text.encode())
     reply = Reply(status, body, allow=", ".join(("OPTIONS", *methods)))
 
-    async def answer(pool: HandlerContext, request: Request) -> Reply:
+    async def answer(context: HandlerContext, request: Request) -> Reply:
         return reply
 
     return answer

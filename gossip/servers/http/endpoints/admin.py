@@ -10,18 +10,18 @@ from gossip.servers.http.handler_types import HandlerContext, Request, Routes
 _COMMON_PARAMS = frozenset({"token", "dc"})
 
 
-async def _read(pool: HandlerContext, request: Request) -> Any:
+async def _read(context: HandlerContext, request: Request) -> Any:
     given = {name: request.query[name] for name in request.query.keys() - _COMMON_PARAMS}
-    return await run_command(pool.desk, request.rest, given, READ_COMMANDS)
+    return await run_command(context.admin, request.rest, given, READ_COMMANDS)
 
 
-async def _change(pool: HandlerContext, request: Request) -> Any:
+async def _change(context: HandlerContext, request: Request) -> Any:
     given = parse_arguments(request.body or b"{}")
-    return await run_command(pool.desk, request.rest, given, WRITE_COMMANDS)
+    return await run_command(context.admin, request.rest, given, WRITE_COMMANDS)
 
 
-async def _page(pool: HandlerContext, request: Request) -> Any:
-    return await pool.page.read(request.query.get("since", ""), request.query.getall("read", []))
+async def _page(context: HandlerContext, request: Request) -> Any:
+    return await context.page.read(request.query.get("since", ""), request.query.getall("read", []))
 
 
 ROUTES: Routes = {"gossip/": {"GET": _read, "PUT": _change}, "gossip/page": {"GET": _page}}

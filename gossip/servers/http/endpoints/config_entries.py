@@ -60,33 +60,33 @@ def _get(calls: ConnectManager, request: Request) -> Any:
     return _entries(calls).get(request.rest.lower()) or Reply(404, text.encode(errors="replace"))
 
 
-async def _put(pool: HandlerContext, request: Request) -> bool:
+async def _put(context: HandlerContext, request: Request) -> bool:
     raw = params.parse_json(request.body)
     if field_of(raw, "kind") != KIND:
         raise HTTPError(501, f"/v1/config supports only the Kind {KIND}: the others are for Envoy")
     intentions = params.require_valid(parse_entry(raw, Dialect.REQUEST))
     for each in intentions:
-        require_enforced(pool, each)
-    await _replace(pool, request, intentions[0].destination, intentions)
+        require_enforced(context, each)
+    await _replace(context, request, intentions[0].destination, intentions)
     return True
 
 
-async def _delete(pool: HandlerContext, request: Request) -> dict[str, Any]:
-    await _replace(pool, request, request.rest, ())
+async def _delete(context: HandlerContext, request: Request) -> dict[str, Any]:
+    await _replace(context, request, request.rest, ())
     return {}
 
 
 async def _replace(
-    pool: HandlerContext, request: Request, destination: str, intentions: Sequence[Intention]
+    context: HandlerContext, request: Request, destination: str, intentions: Sequence[Intention]
 ) -> None:
     """Replaces the intentions of a destination. The stricter changes are written first, so that no
     call that both the old and the new intentions deny is allowed in between."""
     if "cas" in request.query:
         raise HTTPError(501, "cas is not supported for intentions: the last write wins")
-    pool.desk.require_joined()  # or the intentions to remove are not known yet
-    store, new = pool.calls.store, records_of(intentions)
-    read = partial(pool.calls.intentions.records_to, destination)
-    _renew_denials(pool.calls, new)
+    context.admin.require_joined()  # or the intentions to remove are not known yet
+    store, new = context.calls.store, records_of(intentions)
+    read = partial(context.calls.intentions.records_to, destination)
+    _renew_denials(context.calls, new)
     stricter, looser = replacement_steps(read(), new)
     if store.is_atomic or not looser:
         if stricter or looser:
@@ -97,7 +97,7 @@ async def _replace(
     written = read()
     # Records replicate in any order. Wait even if there were no stricter changes: this request may
     # repeat one that has made them, and then failed.
-    if late := await wait_for_members(pool.services.node, CONFIRM_SECONDS):
+    if late := await wait_for_members(context.services.node, CONFIRM_SECONDS):
         names = ", ".join(ascii(name) for name in late[:5])
         raise HTTPError(503, f"only the stricter changes were made: no confirmation by {names}")
     if read() not in (written, new):

@@ -18,35 +18,35 @@ class _FailedHosts(BlockingQuery):
 
     cacheable = False
 
-    def index(self, pool: HandlerContext, request: Request) -> int:
-        return crc32(ascii(_hosts(pool)).encode()) + 1
+    def index(self, context: HandlerContext, request: Request) -> int:
+        return crc32(ascii(_hosts(context)).encode()) + 1
 
-    async def changed(self, pool: HandlerContext, request: Request, since: int) -> None:
+    async def changed(self, context: HandlerContext, request: Request, since: int) -> None:
         async def wait(node: gossip.Node) -> None:
             async for _ in failure_changes(node):
-                if self.index(pool, request) != since:
+                if self.index(context, request) != since:
                     return
 
-        waits = [spawn(wait(node)) for node in _nodes(pool)]
+        waits = [spawn(wait(node)) for node in _nodes(context)]
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:
             for each in waits:
                 each.cancel()
 
-    async def read(self, pool: HandlerContext, request: Request) -> list[str]:
-        return _hosts(pool)
+    async def read(self, context: HandlerContext, request: Request) -> list[str]:
+        return _hosts(context)
 
 
-def _nodes(pool: HandlerContext) -> set[gossip.Node]:
+def _nodes(context: HandlerContext) -> set[gossip.Node]:
     """Returns the agent's node, and its node in the WAN pool if it is a gateway."""
-    node, forwarder = pool.services.node, pool.forwarder
+    node, forwarder = context.services.node, context.forwarder
     return {node, forwarder.node} if forwarder and GATEWAY in node.state else {node}
 
 
-def _hosts(pool: HandlerContext) -> list[str]:
-    catalog = pool.services.look()
-    return sorted({host for node in _nodes(pool) for host in failed_hosts(node, catalog)})
+def _hosts(context: HandlerContext) -> list[str]:
+    catalog = context.services.look()
+    return sorted({host for node in _nodes(context) for host in failed_hosts(node, catalog)})
 
 
 ROUTES: Routes = {"agent/connect/failed": {"GET": _FailedHosts()}}

@@ -51,33 +51,35 @@ class _FailoverQuery(BlockingQuery):
         assert isinstance(query, catalog.CatalogQuery)
         return query
 
-    def index(self, pool: HandlerContext, request: Request) -> int:
-        return self._local.index(pool, request) + (pool.failover.changes if pool.failover else 0)
+    def index(self, context: HandlerContext, request: Request) -> int:
+        return self._local.index(context, request) + (
+            context.failover.changes if context.failover else 0
+        )
 
-    def index_getter(self, pool: HandlerContext, request: Request) -> Callable[[], int]:
-        if pool.failover is None:
-            return self._local.index_getter(pool, request)
-        if self._fails_over(pool, request):
+    def index_getter(self, context: HandlerContext, request: Request) -> Callable[[], int]:
+        if context.failover is None:
+            return self._local.index_getter(context, request)
+        if self._fails_over(context, request):
             return int  # `int()` is 0, which matches no index: the cached response is never used
-        return super().index_getter(pool, request)
+        return super().index_getter(context, request)
 
-    async def changed(self, pool: HandlerContext, request: Request, since: int) -> None:
-        if pool.failover is None:
-            return await self._local.changed(pool, request, since)
+    async def changed(self, context: HandlerContext, request: Request, since: int) -> None:
+        if context.failover is None:
+            return await self._local.changed(context, request, since)
         topic = self._local.topic(request.rest)
-        while self.index(pool, request) == since:
-            local, polls = self._local.index(pool, request), self._fails_over(pool, request)
+        while self.index(context, request) == since:
+            local, polls = self._local.index(context, request), self._fails_over(context, request)
             if polls:
-                await self._remote(pool, request)
-            if self.index(pool, request) == since:
+                await self._remote(context, request)
+            if self.index(context, request) == since:
                 timeout = failover.POLL_SECONDS if polls else None
-                await pool.services.changed(topic, local, timeout=timeout)
+                await context.services.changed(topic, local, timeout=timeout)
             if not polls:
                 return
 
-    async def read(self, pool: HandlerContext, request: Request) -> Any:
-        entries, failure = await self._remote(pool, request)
-        reply = self._read_local(pool, request)
+    async def read(self, context: HandlerContext, request: Request) -> Any:
+        entries, failure = await self._remote(context, request)
+        reply = self._read_local(context, request)
         if not entries and not failure:
             return reply
         assert isinstance(reply.body, bytes)
@@ -87,41 +89,41 @@ class _FailoverQuery(BlockingQuery):
         headers = {HEADER: failure.encode("ascii", "replace").decode()} if failure else {}
         return replace(to_reply(entries), headers=headers)
 
-    def _read_local(self, pool: HandlerContext, request: Request) -> Reply:
-        reply = self._local.read_now(pool, request)
-        if self.opt_in and flag(request.query, "failover") and not _is_covered(pool, request):
+    def _read_local(self, context: HandlerContext, request: Request) -> Reply:
+        reply = self._local.read_now(context, request)
+        if self.opt_in and flag(request.query, "failover") and not _is_covered(context, request):
             return replace(reply, headers={HEADER: OFF})
         return reply
 
-    async def _remote(self, pool: HandlerContext, request: Request) -> failover.RemoteInstances:
+    async def _remote(self, context: HandlerContext, request: Request) -> failover.RemoteInstances:
         """Returns the instances to append. Stops waiting for them once a local one is healthy."""
-        if pool.failover is None or not self._fails_over(pool, request):
+        if context.failover is None or not self._fails_over(context, request):
             return failover.RemoteInstances([])
-        remote = asyncio.create_task(pool.failover.instances(self._remote_path(request)))
-        recovery = asyncio.create_task(self._local_recovery(pool, request))
+        remote = asyncio.create_task(context.failover.instances(self._remote_path(request)))
+        recovery = asyncio.create_task(self._local_recovery(context, request))
         try:
             await asyncio.wait([remote, recovery], return_when=asyncio.FIRST_COMPLETED)
             if recovery.done():
                 recovery.result()  # raises if the node has closed
-            if not self._fails_over(pool, request):
+            if not self._fails_over(context, request):
                 return failover.RemoteInstances([])
             return await remote
         finally:
             remote.cancel()
             recovery.cancel()
 
-    async def _local_recovery(self, pool: HandlerContext, request: Request) -> None:
-        while self._fails_over(pool, request):
-            await self._local.changed(pool, request, self._local.index(pool, request))
+    async def _local_recovery(self, context: HandlerContext, request: Request) -> None:
+        while self._fails_over(context, request):
+            await self._local.changed(context, request, self._local.index(context, request))
 
-    def _fails_over(self, pool: HandlerContext, request: Request) -> bool:
+    def _fails_over(self, context: HandlerContext, request: Request) -> bool:
         query = request.query
-        if not _is_covered(pool, request) or query.get("dc"):
+        if not _is_covered(context, request) or query.get("dc"):
             return False
         if self.opt_in and not flag(query, "failover"):
             return False
-        local = pool.services.look().instances(self._local.topic(request.rest))
-        matches = catalog.instance_filter(pool, request, self._local.index(pool, request))
+        local = context.services.look().instances(self._local.topic(request.rest))
+        matches = catalog.instance_filter(context, request, self._local.index(context, request))
         passing = flag(query, "passing")
         return not usable(catalog.matching(request, local), passing=passing, matches=matches)
 
@@ -130,8 +132,8 @@ class _FailoverQuery(BlockingQuery):
         return f"{self.route}{quote(request.rest, errors='surrogateescape')}?{query}"
 
 
-def _is_covered(pool: HandlerContext, request: Request) -> bool:
-    return pool.failover is not None and covers(pool.failover.setting, request.rest)
+def _is_covered(context: HandlerContext, request: Request) -> bool:
+    return context.failover is not None and covers(context.failover.setting, request.rest)
 
 
 ROUTES: Routes = {

@@ -126,13 +126,13 @@ async def _fetch_from_gateway(calls: ConnectManager, forwarder: Forwarder) -> Ro
     return {name: list(map(str, pems)) for name, pems in json.loads(text).items()}
 
 
-async def serve_roots(pool: HandlerContext, request: Request) -> dict[str, str]:
+async def serve_roots(context: HandlerContext, request: Request) -> dict[str, str]:
     """Serves the remote roots to an agent of this gateway's pool."""
-    if not isinstance(pool.forwarder, WanForwarder):
+    if not isinstance(context.forwarder, WanForwarder):
         raise HTTPError(500, NO_PATH)
     text, keys = (
-        json.dumps(await pool.calls.certificates.wait_remote_roots()),
-        pool.calls.service_keys,
+        json.dumps(await context.calls.certificates.wait_remote_roots()),
+        context.calls.service_keys,
     )
     purpose = f"roots {request.query.get('nonce', '')!a}"
     return {

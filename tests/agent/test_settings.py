@@ -587,3 +587,10 @@ def test_each_switch_takes_the_same_words_and_the_last_option_wins(monkeypatch, 
 def test_an_unknown_word_in_a_variable_is_refused():
     with pytest.raises(gossip.ConfigError, match="must be True or False"):
         load_settings({}, environment={"GOSSIP_PLAINTEXT": "disabled"}).node_config()
+
+
+def test_the_command_makes_garbage_collections_rarer(monkeypatch: pytest.MonkeyPatch) -> None:
+    thresholds: list[int] = []
+    monkeypatch.setattr("gc.set_threshold", thresholds.append)
+    parsed(monkeypatch)
+    assert thresholds == [10_000]

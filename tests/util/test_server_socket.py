@@ -7,12 +7,15 @@ import gc
 import socket
 import ssl
 import weakref
+from contextlib import suppress
+from unittest.mock import Mock
 
 import pytest
 
 import gossip
 from gossip._io import server_socket as door_module
 from gossip._io.server_socket import ServerSocket, streams
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.sockets
 
@@ -123,4 +126,46 @@ async def test_a_write_to_a_client_that_has_gone_fails_alike_on_every_loop() -> 
     writer.write(b"late")
     with pytest.raises(ConnectionError):
         await writer.drain()
+    await door.close()
+
+
+async def test_below_the_limit_a_new_client_costs_no_look_at_the_others(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    taken: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
+    door = ServerSocket("the server", 3)
+    place = door.open(HERE, streams(lambda _, writer: taken.put_nowait(writer)))
+    watcher = Mock(**{"is_closing.return_value": False})
+    monkeypatch.setitem(door._clients.transports, Mock(), watcher)
+    for _ in range(5):  # more than the limit, which those that have gone must not seem to reach
+        with socket.create_connection(place):
+            served = await taken.get()
+            await until(lambda: not door._clients.handshakes)
+            served.close()
+            await served.wait_closed()
+    await door.close()
+    assert watcher.is_closing.call_count == 0
+
+
+async def test_a_connection_that_ends_at_once_is_not_kept() -> None:
+    door = ServerSocket("the server", 3)
+    place = door.open(HERE, streams(lambda _, writer: writer.transport.abort()))
+    reader, writer = await asyncio.open_connection(*place)
+    with suppress(ConnectionError):
+        await reader.read()
+    writer.close()
+    await door.close()
+    assert door._clients.count() == 0
+
+
+async def test_a_connection_that_is_still_closing_leaves_its_place_to_the_next() -> None:
+    taken: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
+    door = ServerSocket("the server", 1)
+    place = door.open(HERE, streams(lambda _, writer: taken.put_nowait(writer)))
+    with socket.create_connection(place):
+        served = await taken.get()
+        await until(lambda: not door._clients.handshakes)
+        assert door.is_full()
+        served.close()
+        assert not door.is_full()
     await door.close()

@@ -77,7 +77,7 @@ async def test_a_run_that_began_before_the_agent_had_joined_does_not_count():
         async with running(servers):
             status_after = await running_check(context)
             context.ready = lambda: True
-            await context.catalog._parts.check_grace.wait_for_end()
+            await context.catalog._parts.checks.grace.wait_for_end()
             assert await status_after(Health.CRITICAL) is Health.PASSING
 
 
@@ -104,7 +104,7 @@ async def test_an_agent_without_servers_has_no_grace_period(tmp_path):
 async def test_a_failure_after_the_servers_have_closed_does_not_count():
     async with starting_agent(http=LOOPBACK) as (context, servers):
         async with running(servers):
-            await context.catalog._parts.check_grace.wait_for_end()
+            await context.catalog._parts.checks.grace.wait_for_end()
             status_after = await running_check(context)
         assert await status_after(Health.CRITICAL) is Health.PASSING
 
@@ -115,7 +115,7 @@ async def test_a_failure_while_a_restart_closes_the_node_does_not_count(monkeypa
     agent = lifecycle.Agent(lambda: load_settings(given, [], environment={}), reloads=False)
     run = asyncio.create_task(agent.run(print))
     await until(agent._started.is_set)
-    await agent.context.catalog._parts.check_grace.wait_for_end()
+    await agent.context.catalog._parts.checks.grace.wait_for_end()
     status_after = await running_check(agent.context)
     statuses = []
 

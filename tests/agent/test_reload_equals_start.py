@@ -151,7 +151,7 @@ async def state_of(agent, tokens):
     return {
         "services": {id: replace(each, check_ids=()) for id, each in catalog.own.items()},
         "checks": {
-            id: (each.service_id, each.name, catalog._runners[id].kind)
+            id: (each.service_id, each.name, catalog._checks.kind(id))
             for id, each in catalog.own_checks.items()
         },
         "lookups": {each.service.id: {check.id for check in each.checks} for each in published},

@@ -74,7 +74,7 @@ async def test_a_check_becomes_critical_although_there_is_no_room_for_the_reason
 async def test_where_there_is_no_room_for_its_health_a_service_is_hidden(
     monkeypatch, caplog
 ) -> None:
-    monkeypatch.setattr(gossip.catalog.services, "REPUBLISH_SECONDS", 0.01)
+    monkeypatch.setattr(gossip.catalog.service_records, "REPUBLISH_SECONDS", 0.01)
     async with services("a") as a, services("b", a.node) as b:
         with socket.socket() as server:
             server.bind(("127.0.0.1", 0))  # it refuses until it listens
@@ -99,7 +99,7 @@ async def test_where_there_is_no_room_for_its_health_a_service_is_hidden(
 async def test_where_there_is_no_room_for_the_health_of_the_node_its_services_are_hidden(
     monkeypatch,
 ) -> None:
-    monkeypatch.setattr(gossip.catalog.services, "REPUBLISH_SECONDS", 0.01)
+    monkeypatch.setattr(gossip.catalog.service_records, "REPUBLISH_SECONDS", 0.01)
     async with services("a") as a, services("b", a.node) as b:
         await a.add_check(TTL(3600, id="disk", status="passing"))
         await a.register("web")

@@ -19,7 +19,7 @@ each_client = pytest.mark.parametrize("kind", ["httpx", "aiohttp"])
 
 @pytest.fixture(autouse=True)
 def _workers_have_a_master(monkeypatch):
-    monkeypatch.setattr("gossip.catalog.services.may_have_master", lambda: True)
+    monkeypatch.setattr("gossip.catalog.service_records.may_have_master", lambda: True)
 
 
 async def begin_stream(site):
@@ -128,7 +128,7 @@ async def test_the_callers_timeout_ends_the_wait_for_the_next_worker(world, kind
 
 @gossip.sim.test(seeds=1)
 async def test_the_address_of_a_crashed_process_without_a_master_is_not_tried(world, monkeypatch):
-    monkeypatch.setattr("gossip.catalog.services.may_have_master", lambda: False)
+    monkeypatch.setattr("gossip.catalog.service_records.may_have_master", lambda: False)
     async with site_of(world, "aiohttp") as site:
         await keep_only_the_first(site)
         await end_node(site, "web-0")

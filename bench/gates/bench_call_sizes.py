@@ -1,7 +1,8 @@
 """Calls that echo 1 KB to 1 MB, one at a time, beside grpcio with the same encryption, and Redis.
 
 Each figure is the processor time of both processes. Both peers get models as pydantic's JSON. Redis
-gets SET with GET: it has no TLS, and only its client converts the value.
+gets SET with GET: it has no TLS, and only its client converts the value. Each model takes 200
+bytes as JSON.
 """
 
 from __future__ import annotations

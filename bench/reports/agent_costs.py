@@ -1,8 +1,8 @@
 """What services, keys and waiting clients cost an agent, at one size and at ten times that.
 
-`python -m bench.reports.agent_costs` measures real agents, and writes the table into
-docs/internals/limits.md. It counts the agent's processor time, so other work on the machine changes
-little. Needs Linux.
+`python -m bench.reports.agent_costs` measures real agents, and prints a table. The agents run
+without `--raft` or `--data-dir`. It counts their processor time, so other work on the machine
+changes little. Needs Linux.
 """
 
 from __future__ import annotations
@@ -24,7 +24,6 @@ from pathlib import Path
 from bench.support import lab
 from gossip.servers.dns import wire
 
-PAGE = Path(__file__).parents[2] / "docs/internals/limits.md"
 HEAD = "| an agent with | what | at the first size | at the second |\n|---|---|---|---|\n"
 ROUNDS = 200
 
@@ -190,8 +189,7 @@ def table(share: float = 1.0) -> str:
 def main() -> None:
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    print(text := table())
-    PAGE.write_text(re.sub(re.escape(HEAD) + r"(\|.*\n)*", text, PAGE.read_text()))
+    print(table())
 
 
 if __name__ == "__main__":

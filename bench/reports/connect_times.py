@@ -1,13 +1,13 @@
 """What `gossip connect` costs beside Consul's built-in proxy.
 
-    python -m bench.reports.connect_times PATH/TO/consul
+    python -m bench.reports.connect_times PATH/TO/consul --write
 
 bench/reports/consul_times.py says how to build Consul. Both pairs of proxies run at once, at one of
 our agents, and are measured in turn. The path is client, proxy, mutual TLS, proxy, server, all on
 loopback. Processor time and memory are those of both proxies of a pair together.
 
 Our proxies run on uvloop. Each figure is the median of five rounds, except the memory, which is
-measured once.
+measured once. The ratios of processor time are the most reliable.
 """
 
 from __future__ import annotations
@@ -26,7 +26,8 @@ from pathlib import Path
 from statistics import median
 
 import gossip
-from bench.reports.consul_times import PATIENCE, machine
+from bench.reports.consul_times import PATIENCE
+from bench.support import manual
 from gossip.mesh.os_checks import raise_file_limit
 
 HOST, FIRST_PORT = "127.0.0.1", 22000
@@ -201,14 +202,19 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("consul", type=Path, help="the program")
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--write", action="store_true", help="the table of docs/performance.md")
     given = parser.parse_args()
     raise_file_limit()
-    print(machine(), end="\n\n")
-    print(
-        "| | `gossip connect` | `consul connect proxy` | ours, over Consul's |\n|---|---|---|---|"
+    rows = (
+        (what, f"{ours:,.1f}", f"{theirs:,.1f}", f"{ours / theirs:.2f}")
+        for what, (ours, theirs) in measure(given.consul.resolve(), given.rounds).items()
     )
-    for what, (ours, theirs) in measure(given.consul.resolve(), given.rounds).items():
-        print(f"| {what} | {ours:,.1f} | {theirs:,.1f} | {ours / theirs:.2f} |")
+    text = manual.table(
+        ("", "`gossip connect`", "`consul connect proxy`", "ours over Consul's"), rows
+    )
+    print(text)
+    if given.write:
+        manual.write("performance.md", "proxies", text)
 
 
 if __name__ == "__main__":

@@ -1,11 +1,12 @@
 """What changes and large catalogs cost `gossip agent` beside Consul.
 
-`python -m bench.reports.consul_changes PATH/TO/consul --write` writes the second table of "Beside
-Consul" in docs/internals/benchmarks.md. It takes ten minutes, and two processor cores that nothing
-else uses. bench/reports/consul_times.py says how to build Consul, and how a cost is measured. The
-rows with Raft need the engine: `pip install ./engine`.
+`python -m bench.reports.consul_changes PATH/TO/consul --write` writes the second table of "An
+agent" in docs/performance.md. It takes ten minutes, and two processor cores that nothing else uses.
+bench/reports/consul_times.py says how to build Consul, and how a cost is measured. The rows with
+Raft need the engine: `pip install ./engine`.
 
-Each row is also measured at a tenth of its size, to show how its cost grows.
+Each row is also measured at a tenth of its size, to show how its cost grows. Those figures are only
+printed.
 
 The values of the keys have 100 bytes, the gRPC checks skip verification, and the sidecars have only
 their alias checks. A row with Raft includes our engine's time.
@@ -351,7 +352,7 @@ def compare(consul: Path, rounds: int) -> Iterator[Figure]:
         figures = [list(compare_at(consul, rounds, setup, size)) for size in (setup.size, tenth)]
         for large, small in zip(*figures, strict=True):
             yield large
-            yield small._replace(what=f"the same with {tenth:,}")
+            print(small._replace(what=f"the same with {tenth:,}"), flush=True)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
 """What `gossip agent` costs beside Consul, with the same services and the same requests.
 
-`python -m bench.reports.consul_times PATH/TO/consul --write` writes the first table of "Beside
-Consul" in docs/internals/benchmarks.md. It takes a minute, and two processor cores that nothing
-else uses. `sh tests/interop/peers/consul.sh` builds Consul 1.14.11.
+`python -m bench.reports.consul_times PATH/TO/consul --write` writes the first table of "An agent"
+in docs/performance.md. It takes a minute, and two processor cores that nothing else uses.
+`sh tests/interop/peers/consul.sh` builds Consul 1.14.11.
 
 Both agents run at once, on loopback only, and are asked in turn. Each has 1,000 instances of 50
 services. A cost is the processor time of the agent's process, all its threads; the time that its
@@ -36,8 +36,9 @@ from statistics import median
 from typing import NamedTuple
 
 from bench.support import lab
+from bench.support.figures import rounded
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/internals/benchmarks.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/performance.md"
 HOST = "127.0.0.1"
 FIRST_PORT = 21000
 SERVICES, INSTANCES = 50, 1000
@@ -364,7 +365,7 @@ class Figure(NamedTuple):
             for value in (self.theirs, self.ours)
         ]
         is_noise = self.unit == "MB" and min(self.theirs, self.ours) < 1
-        ratio = "" if is_noise else f"{self.theirs / self.ours:.1f}"
+        ratio = "" if is_noise else rounded(float(f"{self.ours / self.theirs:.2g}"))
         return f"| {self.what} | {' | '.join(cells)} | {ratio} |"
 
 
@@ -422,11 +423,9 @@ def report(about: str, name: str, *comparisons: Callable[[Path, int], Iterator[F
     parser = argparse.ArgumentParser(description=about.partition("\n")[0])
     parser.add_argument("consul", type=Path, help="the program; the top of this file builds it")
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument(
-        "--write", action="store_true", help="the table of docs/internals/benchmarks.md"
-    )
+    parser.add_argument("--write", action="store_true", help="the table of docs/performance.md")
     given = parser.parse_args()
-    lines = ["| | Consul 1.14.11 | `gossip agent` | Consul's, over ours |", "|---|---|---|---|"]
+    lines = ["| | Consul 1.14.11 | `gossip agent` | ours over Consul's |", "|---|---|---|---|"]
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))  # both ends of waiting clients
     consul, conditions = given.consul.resolve(), machine()

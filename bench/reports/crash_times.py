@@ -92,11 +92,11 @@ def main() -> None:
     rows = []
     for size in SIZES:
         times = measure(size, given.kills)
-        rows.append((str(size), *(f"{each(times):,.0f}" for each in (median, min, max))))
-    text = manual.table(("members", f"median of {given.kills}, ms", "shortest", "longest"), rows)
+        rows.append((str(size), *(f"{each(times):,.0f} ms" for each in (median, min, max))))
+    text = manual.table(("members", f"median of {given.kills}", "shortest", "longest"), rows)
     print(text)
     if given.write:
-        manual.write("internals/benchmarks.md", "crash", text)
+        manual.write("performance.md", "crash", text)
 
 
 if __name__ == "__main__":

@@ -184,7 +184,7 @@ def main() -> None:
     ]
     print(text := manual.table(HEAD, rows))
     if given.write:
-        manual.write("internals/benchmarks.md", "deploy", text)
+        manual.write("performance.md", "deploy", text)
 
 
 if __name__ == "__main__":

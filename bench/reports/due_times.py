@@ -9,6 +9,8 @@ runs in a new process, and its function is async, and only deletes its entry.
 * lateness: the 99th percentile of 1,000 timers that follow each other at random within 3 s.
 * burst: from the time of 10,000 timers until the last has run, and is deleted in the store. For
   PostgreSQL, which runs without fsync, APScheduler has its `SQLAlchemyJobStore`.
+
+With a store, our worker keeps each entry in memory, and APScheduler keeps none.
 """
 
 from __future__ import annotations

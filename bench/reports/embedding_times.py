@@ -5,7 +5,8 @@
 The service answers a line of JSON over TCP. Its node has no subscriber. One process plays the other
 members: it answers their pings, and under churn 10 of them join and 10 leave each second. They
 serve no streams, so the node makes no push/pulls. Requests are due each millisecond, and one that
-must wait for its predecessor counts from its due time. Prints the table of docs/internals/gil.md.
+must wait for its predecessor counts from its due time. The differences are about as large as the
+noise: in some runs, the service is faster with a node than without one.
 """
 
 from __future__ import annotations

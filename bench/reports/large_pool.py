@@ -1,13 +1,18 @@
 """A large pool on real sockets, beside one of HashiCorp's memberlist.
 
-    python -m bench.reports.large_pool --probe-interval 3 --rate 15 --write
+    python -m bench.reports.large_pool --nodes 200 --killed 50 --rate 15 --write
 
 forms each pool in turn, lets it rest, sends events, kills some nodes at once, and writes a table
-of docs/internals/benchmarks.md. It needs an idle machine, `unshare`, and `sh bench/peers/build.sh`.
+of docs/performance.md. It needs an idle machine, `unshare`, and `sh bench/peers/build.sh`.
 
 Our nodes also run Serf's layer, heartbeats and crash detection, and the packets include those of
 TCP. The Go nodes run without compression, and forward an event as Serf does. Each figure is from
-one run, except the time of an event at rest, which is the median of five.
+one run, except the time of an event at rest, which is the median of five. All nodes share the
+cores, so the times are longer than on separate machines. From about 300 nodes, those of Go overload
+two cores while they join.
+
+With `--services --nodes 100 --each 1 --killed 10`, it measures how soon a change of a record
+reaches 100 real processes.
 
 Many nodes share a process (`bench/peers/gossip_pool.py`, `bench/peers/go/pool.go`). A process takes
 its settings as JSON, and then the lines `start`, `event`, `write` and `report`. It answers each
@@ -29,8 +34,8 @@ from datetime import date
 from pathlib import Path
 from statistics import median
 
-from bench.reports.propagation_times import ALONE, PAGE
-from bench.support import lab
+from bench.reports.propagation_times import ALONE
+from bench.support import lab, manual
 
 OURS, GO = "`gossip.Node`", "Go's memberlist"
 COMMANDS = {
@@ -197,15 +202,6 @@ def table(options: argparse.Namespace, columns: dict[str, dict[str, str]]) -> st
     return "\n".join(lines)
 
 
-def write(nodes: int, text: str) -> None:
-    """Replaces the manual's table for this size."""
-    begin, end = f"<!-- pool of {nodes}: begin -->\n", f"\n<!-- pool of {nodes}: end -->"
-    head, found, rest = PAGE.read_text().partition(begin)
-    if not found:
-        raise SystemExit(f"{PAGE} has no table for {nodes} nodes")
-    PAGE.write_text(head + begin + text + end + rest.partition(end)[2])
-
-
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     add = parser.add_argument
@@ -243,7 +239,7 @@ def main() -> None:
     text = table(options, columns)
     print(text)
     if options.write:
-        write(options.nodes, text)
+        manual.write("performance.md", "pool", text)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,9 @@
-"""docs/internals/benchmarks.md and its pictures, from a run: `python -m
-bench.reports.performance_page`.
+"""Writes the figures of bench/gates into docs/performance.md and docs/internals/benchmarks.md.
+
+    python -m bench.reports.performance_page
 
 Runs all benchmarks first; with `--last-run` it takes what the last run left in build/bench. The
-page is not written if a figure misses its gate, or was not measured.
+pages are not written if a figure misses its gate, or was not measured.
 """
 
 from __future__ import annotations
@@ -16,26 +17,26 @@ from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any
 
-from bench.support import counts, tables
+from bench.support import counts, manual, tables
 from bench.support.figures import Figures, Result, rounded
 
 ROOT = Path(__file__).resolve().parents[2]
 FIGURES = ROOT / "build" / "bench" / "figures.json"
-PAGE = ROOT / "docs/internals/benchmarks.md"
 PICTURES = ROOT / "docs/internals/pictures"
-BEGIN, END = "<!-- measured: begin -->", "<!-- measured: end -->"
 WIDTH, LABELS, ROW = 720, 230, 26
-SHOWN = (
-    *("throughput_encrypted", "throughput_new", "*_1000_go", "ping_kinship"),
-    *("sealed_evp", "sealed_cryptography", "exchange_go", "memory_member"),
-    *("record_memory", "record_join", "look_alive", "look_pick", "look_owner"),
-    *("request_thread", "request_concurrent", "routing_*", "function_grpc"),
-    *("call_int*", "blocking_call", "blocking_owner_busy", "store_folder_*", "store_postgres_48"),
-    *("echo_*b_tls_*", "echo_1mb_bytes_*_grpc", "fresh_*", "idle_websockets_10000"),
-    *("changed_find", "first_request_*", "deploy_p99_entries"),
-    *("cache_hit", "limit_busy", "limit_new", "dns_*", "node_start"),
+FOR_USERS = (
+    *("function_grpc", "call_int*", "blocking_call", "store_folder_48", "store_postgres_48"),
+    *("serial_call", "slowest_field", "cache_hit", "limit_busy", "limit_new"),
+    *("echo_1kb_tls_*", "echo_100kb_tls_*", "echo_1mb_bytes_tls_grpc"),
+    *("routing_httpx", "routing_aiohttp", "routing_requests"),
 )
-"""Patterns of the figures that the manual refers to, and that no other report publishes."""
+"""Patterns of the figures in docs/performance.md."""
+FOR_CONTRIBUTORS = (
+    *("throughput_encrypted", "*_1000_go", "ping_kinship", "sealed_evp", "sealed_cryptography"),
+    *("exchange_go", "record_memory", "record_join", "store_memory", "look_alive", "look_owner"),
+    *("request_concurrent", "fresh_1mb_tls_asyncio", "dns_echo", "node_start"),
+)
+"""Patterns of the figures in docs/internals/benchmarks.md."""
 
 
 def bars(name: str, title: str, unit: str, values: Mapping[str, float]) -> str:
@@ -120,8 +121,8 @@ def pictures(extra: Mapping[str, Any]) -> list[str]:
     ]
 
 
-def table(results: Sequence[Result]) -> str:
-    shown = (it for it in results if any(fnmatch(it.figure.name, pattern) for pattern in SHOWN))
+def table(results: Sequence[Result], patterns: Sequence[str]) -> str:
+    shown = (it for it in results if any(fnmatch(it.figure.name, pattern) for pattern in patterns))
     rows = (f"| {what} | {measured} |" for what, measured, *_ in map(tables.cells, shown))
     return "\n".join(["| what | measured |", "|---|---|", *rows])
 
@@ -130,18 +131,21 @@ def main() -> None:
     if "--last-run" not in sys.argv[1:]:
         done = subprocess.run([sys.executable, "-m", "bench", "--all"], cwd=ROOT, check=False)
         if done.returncode != 0:
-            raise SystemExit("the page is not written")
+            raise SystemExit("the pages are not written")
     run: dict[str, Any] = json.loads(FIGURES.read_text())
     figures = Figures(counts.expected())
     figures.samples = {name: each["samples"] for name, each in run["figures"].items()}
     if figures.missed() or figures.absent():
         absent = (f"not measured: {name}" for name in figures.absent())
-        raise SystemExit("\n".join([*absent, *tables.verdict(figures), "the page is not written"]))
+        raise SystemExit(
+            "\n".join([*absent, *tables.verdict(figures), "the pages are not written"])
+        )
     day = time.strftime("%Y-%m-%d", time.localtime(FIGURES.stat().st_mtime))
-    heading = f"Measured on {day}: {run['machine']}; built for {run['build']}."
-    body = "\n\n".join([BEGIN, heading, table(figures.results()), *pictures(run["extra"]), END])
-    page = PAGE.read_text()
-    PAGE.write_text(page[: page.index(BEGIN)] + body + page[page.index(END) + len(END) :])
+    origin = f"Measured on {day}: {run['machine']}; built for {run['build']}."
+    results = figures.results()
+    manual.write("performance.md", "measured", f"{table(results, FOR_USERS)}\n\n{origin}")
+    parts = table(results, FOR_CONTRIBUTORS), origin, *pictures(run["extra"])
+    manual.write("internals/benchmarks.md", "measured", "\n\n".join(parts))
 
 
 if __name__ == "__main__":

@@ -88,7 +88,7 @@ def main() -> None:
     rows = [[name, f"{count:.1f}", f"{at_follower[name]:.1f}"] for name, count in at_leader.items()]
     print(text := manual.table(["request", "round trips at the leader", "at another voter"], rows))
     if given.write:
-        manual.write("internals/benchmarks.md", "raft round trips", text)
+        manual.write("performance.md", "raft round trips", text)
 
 
 if __name__ == "__main__":

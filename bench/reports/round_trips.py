@@ -109,7 +109,7 @@ def main() -> None:
         lines.append(f"| {OPERATIONS[name]} | {count:.2g} | {1000 * seconds:.0f} |")
     print(text := "\n".join(lines))
     if given.write:
-        manual.write("internals/benchmarks.md", "round trips", text)
+        manual.write("performance.md", "round trips", text)
 
 
 if __name__ == "__main__":

@@ -36,11 +36,11 @@ def main() -> None:
     rows = []
     for machines in MACHINES:
         times = [asyncio.run(measure(machines)) for _ in range(given.kills)]
-        rows.append((str(machines), *(f"{each(times):.2f}" for each in (median, min, max))))
-    text = manual.table(("machines", f"median of {given.kills}, s", "shortest", "longest"), rows)
+        rows.append((str(machines), *(f"{each(times):.2f} s" for each in (median, min, max))))
+    text = manual.table(("machines", f"median of {given.kills}", "shortest", "longest"), rows)
     print(text)
     if given.write:
-        manual.write("internals/benchmarks.md", "server", text)
+        manual.write("performance.md", "server", text)
 
 
 if __name__ == "__main__":

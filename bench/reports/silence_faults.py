@@ -1,13 +1,17 @@
 """Silence in virtual time: how soon all members know, and how often a verdict is wrong.
 
-    python -m bench.reports.silence_faults --write
+    python -m bench.reports.silence_faults
 
-writes two tables of docs/internals/benchmarks.md, in a few minutes. The figures do not depend on
-the machine.
+prints two tables, in a few minutes. The figures do not depend on the machine.
 
-The pools have the default timers, on a LAN. The first table has 100 power cuts for each size, or 20
-with 1,000 members. In the second, each fault lasts 15 member-hours in pools of 30; the rows without
-a fault and with 5 % loss have 240.
+The pools have the default timers, on a LAN. The first table has the seconds from a power cut until
+all members have marked the host as silent: the median, p95 and maximum of 100 cuts, or of 20 with
+1,000 members. Packets are those that a node sends in a second.
+
+The second table has faults that kill no member. Each lasts 15 member-hours in pools of 30; the rows
+without a fault and with 5 % loss have 240. It counts how often any node marked a member as failed,
+and how often a member became silent. A silence is *wrong* if the member could answer. Each wrong
+failure is counted by up to 29 nodes, so that column varies widely with the seeds.
 """
 
 from __future__ import annotations
@@ -16,13 +20,10 @@ import argparse
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from pathlib import Path
 from typing import NamedTuple
 
 from gossip.sim.pool import MILLISECOND, SECOND, Pool, lan
 
-ROOT = Path(__file__).resolve().parents[2]
-PAGE = ROOT / "docs/internals/benchmarks.md"
 SIZE, SECONDS, SEEDS = 30, 300, 6
 UNPLUGGED = 63
 """The side of nodes without a network."""
@@ -268,15 +269,8 @@ def tables(figures: Figures) -> str:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--write", action="store_true", help="put the tables into the manual")
-    options = parser.parse_args()
-    text = tables(measure())
-    print(text)
-    if options.write:
-        begin, end = "<!-- silence: begin -->\n", "\n<!-- silence: end -->"
-        head, _, rest = PAGE.read_text().partition(begin)
-        PAGE.write_text(head + begin + text + end + rest.partition(end)[2])
+    argparse.ArgumentParser(description=__doc__).parse_args()
+    print(tables(measure()))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Times of replicated state in virtual time, for docs/internals/benchmarks.md.
+"""Times of replicated state in virtual time.
 
 `python -m bench.reports.state_times` prints how soon a change is at every node, what a pool at rest
 sends, and how soon and how correctly failures are noticed, with and without changes of records.

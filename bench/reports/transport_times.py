@@ -8,7 +8,8 @@ Both pools run at the same time, so that they meet the same load. A time lasts u
 knows, and is the median of the tries. The first two forms need root, and take about two minutes.
 
 Each machine is a network namespace, and a sidecar is a proxy in Python that forwards its TCP. The
-sidecars can overload two cores, so compare only the figures of one run.
+sidecars can overload two cores, so compare only the figures of one run. In pools of more than 128
+members most probes dial, which none of these forms shows.
 """
 
 from __future__ import annotations

@@ -13,7 +13,8 @@ of a service for each request.
 
 The pool is first at rest. Then the app's other members restart in turn, at most one every half
 second. The pool shares the second core with the client, at the lowest priority, so the restarts can
-be much further apart. A worker that is far from 100 % busy has waited for the client.
+be much further apart. A worker that is far from 100 % busy has waited for the client. Both favor
+the node.
 """
 
 from __future__ import annotations

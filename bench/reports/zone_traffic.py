@@ -73,7 +73,7 @@ def main() -> None:
         rows.append([str(size), f"{rate:,.0f}", f"{rate * MONTH / 1e9:.1f}"])
     print(text := manual.table(["workers", "bytes a second, each", "GB a month, each"], rows))
     if given.write:
-        manual.write("internals/benchmarks.md", "zone traffic", text)
+        manual.write("performance.md", "zone traffic", text)
 
 
 if __name__ == "__main__":

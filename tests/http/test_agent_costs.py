@@ -6,8 +6,8 @@ from bench.reports import agent_costs
 
 
 @pytest.mark.slow
-def test_the_page_of_limits_has_the_rows_that_are_measured() -> None:
+def test_each_workload_is_measured_at_both_sizes() -> None:
     _, _, *rows = agent_costs.table(share=0.01).splitlines()
-    _, _, shown = agent_costs.PAGE.read_text().partition(agent_costs.HEAD)
-    on_page = shown.partition("\n\n")[0].splitlines()
-    assert [row.split("|")[2] for row in rows] == [row.split("|")[2] for row in on_page]
+    cells = [row.split(" | ") for row in rows]
+    assert sum(title != "| " for title, *_ in cells) == len(agent_costs.SIZES)
+    assert all(small[0].isdigit() and large[0].isdigit() for *_, small, large in cells)

@@ -4,6 +4,8 @@ deploy replaces a quarter of its workers, and then some workers are killed.
 The run fails if a start or a stop fails, a live worker is marked as failed, a count is wrong, or a
 call fails. Only the pages of killed workers may fail a call, and without a store lose their count.
 One call in 1,000 may time out. The run needs an idle machine.
+
+The workers start and stop in waves of four, and TLS handshakes take much of the time of a wave.
 """
 
 import argparse

@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 
 from bench.methods import rows
-from bench.reports.performance_page import SHOWN
+from bench.reports.performance_page import FOR_CONTRIBUTORS, FOR_USERS
 from bench.support import tables
 from bench.support.figures import COUNT_TOLERANCE, DECLARED, Figures, Limit
 
@@ -20,7 +20,10 @@ PUBLISHED = [each for each in DECLARED.values() if each.readme]
 # A round has a wider gate than the other figures, because its time differs more between processors.
 ROUND = "13 µs; p99 44 µs"
 HELD_BY_TESTS = {
-    "0.29 s": ("tests/interop/test_killed_server.py", "a_killed_server_is_known_within_a_second"),
+    "server: begin": (
+        "tests/interop/test_killed_server.py",
+        "a_killed_server_is_known_within_a_second",
+    ),
     "0.47 s": ("tests/sim/test_silence.py", "a_lost_host_within_six_tenths_of_a_second"),
     "no wrong count": ("tests/large/checks.py", "wrong_counts"),
     "never": ("tests/interop/test_busy.py", "with_the_thread_driver_nobody_suspects_it"),
@@ -38,7 +41,7 @@ QUOTED = (
     r"an unused app inside[^|]* \| ",
     r"p99 latency of those requests[^|]* \| ",
     r"an unused app inside[^|]* \| [^|]*; ",
-    r"all of 10 members have `MemberFailed`[^|]* \| ",
+    r"(?s)crash: begin.*?\| 10 \| ",
 )
 
 
@@ -90,7 +93,20 @@ def test_each_public_method_has_a_row_in_the_benchmark_of_methods():
 
 
 def test_the_figures_that_the_manual_shows_exist():
-    assert [pattern for pattern in SHOWN if not fnmatch.filter(DECLARED, pattern)] == []
+    patterns = FOR_USERS + FOR_CONTRIBUTORS
+    assert [pattern for pattern in patterns if not fnmatch.filter(DECLARED, pattern)] == []
+
+
+def test_no_figure_is_shown_twice():
+    shown = [name for it in FOR_USERS + FOR_CONTRIBUTORS for name in fnmatch.filter(DECLARED, it)]
+    assert sorted(shown) == sorted(set(shown))
+
+
+def test_each_table_that_a_report_writes_has_its_place():
+    reports = "\n".join(text for path, text in FILES.items() if path.startswith("bench/reports/"))
+    places = re.findall(r'manual\.write\("(.+?)", "(.+?)"', reports)
+    assert len(places) > 5
+    assert [it for it in places if f"<!-- {it[1]}: begin -->" not in FILES[f"docs/{it[0]}"]] == []
 
 
 def test_each_build_has_a_count_for_each_hot_path():

@@ -1,7 +1,7 @@
 """The papers: that the published formulas are met, and that single runs of each have sense.
 
 The quick forms as a whole are a stage of `ci/run sim_wide`; their tables stand in
-docs/internals/papers.md.
+bench/papers/README.md.
 """
 
 from __future__ import annotations
@@ -301,7 +301,7 @@ def test_a_second_interruption_does_not_break_off_what_the_first_began() -> None
 
 
 def test_the_page_of_results_has_a_place_for_every_experiment(tmp_path: Path) -> None:
-    page = (Path(__file__).resolve().parents[2] / "docs/internals/papers.md").read_text()
+    page = (Path(__file__).resolve().parents[2] / "bench/papers/README.md").read_text()
     for name in PAPERS:
         result = Result("new", ["| a |"], {"drawn": "<svg/>"})
         changed = replace_section(page, name, result)

@@ -31,7 +31,8 @@ class Copies:
     """
 
     def __init__(self, group: Group, parts: Parts[..., bool]) -> None:
-        self._group, self._parts = group, parts
+        self._group = group
+        self._parts = parts
         # For each owner. A request must not overtake a large copy, which is sent in parts.
         self._sending: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         # For each owner, the keys that wait for that lock. They share the next request.
@@ -100,7 +101,8 @@ class Copies:
     def _send_soon(self, keys: list[bytes]) -> None:
         for owner, some in self._by_owner(keys).items():
             if owner not in self._to_copy:
-                waiting = self._to_copy[owner] = {}
+                waiting: dict[bytes, None] = {}
+                self._to_copy[owner] = waiting
                 task = self._group.app.spawn(self._send(owner))
                 task.add_done_callback(partial(self._forget, owner, waiting))
             self._to_copy[owner] |= dict.fromkeys(some)

@@ -52,7 +52,8 @@ class Guard:
 
     def require_write(self, keys: Iterable[object]) -> None:
         """Admits all the keys, or none."""
-        call, missing = None, []
+        call = None
+        missing = []
         for key in keys:
             call = self._require_key(key, changes=True)
             if call is None or key in self._group.entries.values:
@@ -76,7 +77,8 @@ class Guard:
             call.on_removal(key, value)
         else:
             data = key_bytes(key)
-            item = group.taken[data] = key, value, _executing_call()
+            item = key, value, _executing_call()
+            group.taken[data] = item
             _last_removal.set((group, data, item))
 
     def require_all(self) -> None:

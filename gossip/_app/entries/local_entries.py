@@ -119,19 +119,25 @@ class LocalEntries:
     def __init__(
         self, app: AppContext, name: str, values: dict[Any, Any], codec: EntryCodec
     ) -> None:
-        self._app, self.name, self.codec = app, name, codec
+        self._app = app
+        self.name = name
+        self.codec = codec
         self.values = values
         self.mapping: object = None
-        self.moves = self.drops = 0
+        self.moves = 0
+        self.drops = 0
         self.unread: dict[Any, Unread] = {}
         self.provisional: set[Any] = set()
         self.listeners: list[EntryListener] = []
         self.timed: list[Callable[[bytes], bool]] = []
         self.globals: list[Global] = []
-        self.received = self.discarded = 0
+        self.received = 0
+        self.discarded = 0
         self._unread_bytes = 0
-        self._unread_problem = self.refusal = ""
-        self._calls = self._next_check = 0
+        self._unread_problem = ""
+        self.refusal = ""
+        self._calls = 0
+        self._next_check = 0
         self._reports: Counter[str] = Counter()
         self._dropped: set[str] = set()
 
@@ -187,9 +193,15 @@ class LocalEntries:
         It leaves out an entry that is gone, or cannot be sent.
         """
         self.moves += 1
-        taken, encoded, size, provisional = {}, [], 0, set()
-        pop, encode, now = self.values.pop, self._encode, time.perf_counter
-        ends, most = now() + limits.SLICE_SECONDS, limits.ENTRY_BYTES_MAX
+        taken = {}
+        encoded = []
+        size = 0
+        provisional = set()
+        pop = self.values.pop
+        encode = self._encode
+        now = time.perf_counter
+        ends = now() + limits.SLICE_SECONDS
+        most = limits.ENTRY_BYTES_MAX
         count = limits.TASK_BATCH_ENTRIES if self.listeners else limits.BATCH_ENTRIES
         for _ in range(min(len(keys), count)):
             if (key := keys.pop()) in self.provisional:
@@ -308,7 +320,8 @@ class LocalEntries:
         """Stores what `read` has returned. If a key has an entry in use already, that one stays,
         unless `replace` is true. The entries of `provisional` only fill keys that have none."""
         self.moves += 1
-        values, kept = self.values, 0
+        values = self.values
+        kept = 0
         is_plain = not (provisional or self.provisional or self.listeners)
         for key, value in entries:
             if is_plain and key not in values and type(value) is not Unread:  # the usual case

@@ -13,7 +13,8 @@ class Deadlines:
     """Use it only on one event loop."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop, self._context = loop, contextvars.copy_context()
+        self._loop = loop
+        self._context = contextvars.copy_context()
         self._tasks: dict[asyncio.Task[Any], float] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._due = inf
@@ -42,7 +43,8 @@ class Deadlines:
     def _arm(self, due: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._due = None, due
+        self._timer = None
+        self._due = due
         if due < inf:
             self._timer = self._loop.call_at(due, self._expire, context=self._context)
 

@@ -41,7 +41,8 @@ class SharedScans(Feature[None]):
 
     def __init__(self, app: AppContext, store: Store, has_space: Callable[[str], bool]) -> None:
         super().__init__(app, {})
-        self.store, self._has_space = store, has_space
+        self.store = store
+        self._has_space = has_space
         self._scanners: dict[str, Scanner] = {}
         self.begin = app.message("function.scan", self._on_begin)
         self.fetch = app.message("function.scan.fetch", self._on_fetch)
@@ -73,7 +74,9 @@ class Scans:
     """The scans that one dict needs. Run one at a time."""
 
     def __init__(self, shared: SharedScans, owners: Callable[[], Servers]) -> None:
-        self._shared, self._app, self._owners = shared, shared.app, owners
+        self._shared = shared
+        self._app = shared.app
+        self._owners = owners
         self._timeouts_of_calls: list[float] = []
         self._changed = asyncio.Event()  # a fetch has ended, or a call has shortened the timeout
 
@@ -111,7 +114,8 @@ class Scans:
 
     def _choose_scanner(self, space: str, failed: list[Peer]) -> Peer | None:
         """The member that ranks first for the space, or None if this member should scan alone."""
-        app, owners = self._app, self._owners()
+        app = self._app
+        owners = self._owners()
         if len(owners.names) <= SCAN_ALONE_MEMBERS or app.local.name not in owners.names:
             return None
         attempts = 1 if self._timeouts_of_calls else SCAN_ATTEMPTS
@@ -125,14 +129,16 @@ class Scans:
 
     async def _pages_from(self, peer: Peer, space: str) -> AsyncGenerator[list[Row], None]:
         """Raises RequestError or TimeoutExpired if the peer's scan fails or stalls."""
-        shared, now = self._shared, self._app.loop.time
+        shared = self._shared
+        now = self._app.loop.time
         owners = self._owners().names
         shared.begin.send(peer, shared.store.id, space, [*map(seed_of, owners)])
         pause = max(limits.REFUSED_SECONDS, len(owners) / SCAN_FETCH_RATE)
         longest_pause = max(limits.RECHECK_SECONDS, pause)
         progress_at = now()
         try:
-            previous = page = await self._fetch(peer, space, progress_at)
+            previous = await self._fetch(peer, space, progress_at)
+            page = previous
             while True:
                 if page.rows or page.progress != previous.progress:
                     yield [Row(key, version) for key, version in page.rows]

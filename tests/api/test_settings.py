@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import re
 from dataclasses import fields
 from typing import Any, get_type_hints
 
@@ -15,6 +16,7 @@ from gossip._io.env_defaults import _VARIABLES
 from gossip._util.settings_schema import SettingType, declared
 from gossip.config import ConfigFields
 from gossip.node_config import NodeFields
+from tests.support.manual import ROOT
 
 
 @pytest.mark.parametrize(
@@ -64,3 +66,10 @@ def test_the_page_of_settings_is_up_to_date() -> None:
 def test_the_page_marks_the_variables_that_a_node_reads() -> None:
     marked = {line.split("`")[1] for line in page().splitlines() if "<br>`$GOSSIP_" in line}
     assert marked == {*_VARIABLES, "advertise", "key", "key_file"}
+
+
+def test_the_page_has_each_variable_that_the_source_names() -> None:
+    source = "".join(path.read_text() for path in ROOT.glob("gossip/**/*.py"))
+    named = set(re.findall(r"""["']\b(GOSSIP_[A-Z_]+)["']""", source))
+    assert {"GOSSIP_PATCH", "GOSSIP_HTTP_ADDR", "GOSSIP_KEYRING_FILE"} <= named
+    assert named - set(re.findall(r"GOSSIP_\w+", page())) == set()

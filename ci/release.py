@@ -24,6 +24,8 @@ Only a run that passes writes dist/SHA256SUMS. Then publish those files:
   (cd dist && sha256sum --check SHA256SUMS) &&
     twine upload dist/*-{version}-*.whl dist/*-{version}.tar.gz &&
     git tag v{version} && git push origin HEAD v{version}
+
+The next commit must list this release in docs/install.md; see "After the release" in ci/README.md.
 """
 
 

@@ -6,16 +6,18 @@ import re
 import tomllib
 from pathlib import Path
 
+from packaging.version import Version
+
 ROOT = Path(__file__).resolve().parents[2]
+PAGE = (ROOT / "docs/install.md").read_text()
+CHANGELOG = (ROOT / "CHANGELOG.md").read_text()
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+COMMITS = dict(re.findall(r"^\| (\d\S+) \| `(\w{40})` \|$", PAGE, re.M))
 
 
 def test_every_extra_is_on_the_page_with_its_packages() -> None:
-    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"][
-        "optional-dependencies"
-    ]
-    rows = re.findall(
-        r"^\| (`.*?) \| (.*?) \|", (ROOT / "docs/install.md").read_text(), re.MULTILINE
-    )
+    extras = PROJECT["optional-dependencies"]
+    rows = re.findall(r"^\| (`.*?) \| (.*?) \|", PAGE, re.MULTILINE)
     listed = {
         extra: re.findall(r"`(.+?)` ?([\d.]*)", cell)
         for names, cell in rows
@@ -32,10 +34,19 @@ def test_nothing_is_to_be_installed_from_an_index_that_does_not_have_it() -> Non
     assert [str(path) for path in files if named.search(path.read_text())] == []
 
 
-def test_each_release_has_its_commit_on_the_page_and_its_date_in_the_changelog():
-    page, changelog = ((ROOT / name).read_text() for name in ("docs/install.md", "CHANGELOG.md"))
-    commits = dict(re.findall(r"^\| ([\d.]+) \| `(\w{40})` \|$", page, re.M))
-    newest, *earlier = re.findall(r"^## (.*)", changelog, re.M)
+def test_each_earlier_release_has_its_date_in_the_changelog():
+    _, *earlier = re.findall(r"^## (.*)", CHANGELOG, re.M)
     assert all(re.fullmatch(r"[\d.]+ \(\d{4}-\d\d-\d\d\)", each) for each in earlier)
-    # The commit of a release cannot name itself.
-    assert commits.keys() - {newest.split()[0]} == {each.split()[0] for each in earlier}
+
+
+def test_each_release_has_its_commit_on_the_page():
+    released = re.findall(r"^## (\S+) \(\d", CHANGELOG, re.M)
+    # The commit of a release cannot name itself. The next one has another version.
+    own = {PROJECT["version"]}
+    assert {*released} - own == COMMITS.keys() - own
+
+
+def test_the_commands_install_the_newest_release_on_the_page():
+    newest = max(COMMITS, key=Version)
+    assert re.findall(r"\.git@(\w+)", PAGE) == [COMMITS[newest]]
+    assert re.findall(r"gossip_core-([\d.]+)-", PAGE) == [newest]

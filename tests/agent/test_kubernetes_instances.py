@@ -231,6 +231,16 @@ async def test_instances_beyond_the_limit_or_deregistered_by_hand_come_back(monk
         await has(("b", "198.18.0.2"))
 
 
+@pytest.mark.slow
+@pytest.mark.sockets(runs=1)
+async def test_an_agent_registers_4096_instances_and_no_more():
+    async with syncing() as (cluster, sync, catalog, _):
+        put(cluster, "a", "default", *(f"198.18.{n // 250}.{n % 250 + 1}" for n in range(4097)))
+        await until(lambda: sync.skipped, 60)
+        assert len(catalog.own) == 4096
+        assert "at most 4096 instances" in sync.skipped[Key("default", "a")]
+
+
 @pytest.mark.sockets(runs=1)
 async def test_a_new_agent_takes_over_the_pods_of_its_node():
     async with syncing() as (cluster, _, catalog, has):

@@ -17,6 +17,10 @@ def test_two_lines_are_two_tokens_and_clients_send_the_first(between):
     assert first_token(NEW + between + OLD) == NEW
 
 
+def test_32_characters_are_enough_for_a_token_of_a_pair():
+    assert split_tokens(f"{OLD}\n{'a' * 32}") == (OLD, "a" * 32)
+
+
 @pytest.mark.parametrize(
     "line",
     [

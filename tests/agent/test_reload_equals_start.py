@@ -1,7 +1,7 @@
 """After random edits of valid files and a reload, an agent has what a new agent has with those
 files, or the reload has failed and asked for a restart. Unchanged checks keep their status.
 
-The manual's exceptions (docs/operations.md, and "Services by HTTP" in docs/edge-cases.md):
+The manual's exceptions (docs/operations.md, docs/http.md, and "Services" in docs/edge-cases.md):
 
 * A check that keeps its id, its type and its service keeps its status, even if it has changed.
 * A sidecar without a port in the file keeps its port. Here each sidecar has a port.

@@ -169,7 +169,7 @@ async def test_stream_consumers_pass_a_deploy_a_kill_and_a_restart(tmp_path_fact
     await server.start()
     monkeypatch.setenv("REDIS_URL", server.url)
     async with aclosing(server), AsyncExitStack() as stack:
-        replicas = Replicas(stack, server, block("docs/recipes/divide-targets.md", "orders.task"))
+        replicas = Replicas(stack, server, block("docs/tasks.md", "orders.task"))
         await replicas.play()
         expected = replicas.sent * len(server.keys)
         await until(lambda: len(replicas.messages()) == expected, every=0.2)

@@ -14,7 +14,6 @@ import subprocess
 import sys
 import urllib.request
 from collections.abc import Callable, Iterator
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -29,12 +28,9 @@ from tests.support.snippets import PATIENCE, run
 pytestmark = pytest.mark.sockets(runs=1)
 
 
-PROGRAMS = blocks(
-    "python",
-    "docs/guide.md",
-    "docs/keys.md",
-    "docs/blocking.md",
-)
+PROGRAMS = blocks("python", "docs/keys.md", "docs/blocking.md")
+# test_guide_counter.py runs the counter, which needs a web server.
+PROGRAMS += [each for each in blocks("python", "docs/guide.md") if "@app." not in each.text]
 # test_recipes.py runs the route for metrics, which needs a web service.
 PROGRAMS += [each for each in blocks("python", "docs/monitoring.md") if "fastapi" not in each.text]
 # test_pages.py runs the configurations, which name files.
@@ -64,10 +60,7 @@ async def test_a_snippet_of_the_pages_runs(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("GOSSIP_BIND", own_loopback())
     Path("gossip.key").write_text(gossip.encode_key(gossip.generate_key()))
-    made_by = serf_node
-    if snippet.page == "docs/guide.md":
-        made_by = partial(serf_node, topics=True, state=True)
-    async with made_by("web-1") as web, made_by("web-2", web) as other:
+    async with serf_node("web-1") as web, serf_node("web-2", web) as other:
         await next_of(web.events(gossip.MemberJoined), gossip.MembersSnapshot)
         names = {"gossip": gossip, "asyncio": asyncio, "node": web, "other": other}
         await run(snippet, names)

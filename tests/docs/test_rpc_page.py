@@ -23,7 +23,7 @@ PAGE = (DOCS / "commands.md").read_text()
 
 @pytest.mark.slow
 def test_the_program_runs() -> None:
-    program = block("docs/rpc.md", "asyncio.run")
+    program = block("docs/commands.md", "asyncio.run")
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert (done.stdout, done.returncode) == ("['web-1']\nb'v7'\nweb-1\n", 0), done.stderr
 

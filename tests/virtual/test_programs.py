@@ -26,7 +26,9 @@ def example(path):
     return runpy.run_path(str(ROOT / "examples" / path))
 
 
-PROGRAMS = [*blocks("python", "docs/guide.md"), find("docs/monitoring.md", "node.stats()")]
+# tests/docs/test_guide_counter.py runs the counter, which needs a web server.
+PROGRAMS = [each for each in blocks("python", "docs/guide.md") if "@app." not in each.text]
+PROGRAMS += [find("docs/monitoring.md", "node.stats()")]
 
 
 @pytest.mark.parametrize("snippet", PROGRAMS, ids=str)
@@ -36,7 +38,7 @@ async def test_a_program_of_the_guide(world, snippet):
         names = {"gossip": gossip, "asyncio": asyncio}
         if ".start()" not in snippet.text:
             for variable, name in ("node", "web-1"), ("other", "web-2"):
-                made = gossip.Node(name, topics=True, state=True)
+                made = gossip.Node(name)
                 names[variable] = await stack.enter_async_context(made)
         await snippets.run(snippet, names)
 

@@ -36,7 +36,7 @@ async def test_commands_and_programs_with_a_key_for_commands():
         said = await here.type(block("docs/commands.md", "> rpc.key"), "--key-file gossip.key")
         assert re.search("web-1.*alive", said)
         key = (here.home / "rpc.key").read_text().strip()
-        here.write("stats.py", block("docs/rpc.md", "rpc.blocking").replace("...", key))
+        here.write("stats.py", block("docs/commands.md", "rpc.blocking").replace("...", key))
         assert "'members': '1'" in await here.run("python stats.py")
 
 
@@ -92,7 +92,7 @@ async def test_the_commands_for_operators():
         for start, (code, pattern) in COMMANDS.items():
             await here.until(take(start), pattern, code)
         await monitor.says("deploy")
-        assert "db-3" in await here.type(block("docs/rpc.md", "v1/gossip/why"))
+        assert "db-3" in await here.type(block("docs/commands.md", "v1/gossip/why"))
         assert "disk" in await here.run(f"{API}/health/service/web")
         here.write("top", take("top"))
         await here.start("script -qc 'stty cols 120 rows 40; sh top' /dev/null", "db-1")

@@ -32,9 +32,8 @@ FIGURE = r"\b\d+(?:[,.]\d+)*(?: (?:[µm]?s|%)(?!\w))?"
 # The text before each of README's figures in docs/performance.md, in README's order.
 QUOTED = (
     *(
-        rf"(?s)ping on {maker}: begin.*?\| {node} \| [^|]* \| "
+        rf"(?s)ping on AMD: begin.*?\| {node} \| [^|]* \| "
         for node in ("gossip-core", r"foca \(Rust\)", "Go, no compression")
-        for maker in ("AMD", "Intel")
     ),
     r"the same, among 10,000 members \| ",
     r"the same, among 10,000 members \| [^|]*; p99 ",
@@ -54,6 +53,12 @@ def test_the_figures_of_the_readme_are_those_of_the_performance_page():
     page = FILES["docs/performance.md"]
     measured = [re.findall(f"{before}({FIGURE})", page) for before in QUOTED]
     assert measured == [[each] for each in re.findall(FIGURE, "\n".join(results_of_the_readme()))]
+
+
+def test_the_figures_that_open_the_readme_stand_in_its_table():
+    opening = re.findall(FIGURE, FILES["README.md"].split("\n\n")[1])
+    assert opening
+    assert {*opening} <= {*re.findall(FIGURE, "\n".join(results_of_the_readme()))}
 
 
 def test_each_figure_of_the_readme_has_a_gate():

@@ -47,9 +47,19 @@ class Entries(GuardedDict, MutableMapping[K, V]):
     and with `handover` change or delete those entries. Any other use but `repr` raises
     `StateError`.
 
+    It knows a call by its context variables, which `asyncio.to_thread` passes on. Code without
+    them, as in a thread pool of your own, may use an entry only while a call by `at_owner` for its
+    key runs. So start a batch that serves the keys of several waiting calls with
+    `context=contextvars.Context()`. A function that reads all entries needs `handover` if its code
+    does not name them, as when it reaches them through `app.state`.
+
+    Entries lose their order when they move. Do not assign another object to the variable: the app
+    moves and stores only the original.
+
     Args:
         initial: entries that fill the keys which have none yet. They are copied, and a
-            `defaultdict` or a `Counter` keeps its default.
+            `defaultdict` or a `Counter` keeps its default. A deleted one returns when the next
+            worker starts; with a store, only after `gossip store delete`.
     """
 
     # This is no subclass of dict, because compiled libraries read those without their methods.

@@ -1,5 +1,7 @@
-"""An entry moves only when no call or task holds its key. Without a store, work that outlasts a
-stop would so take its entry with it. Shortly before `drain_timeout`, such entries are copied.
+"""Saves the entries that are still in use when a stop runs out of time.
+
+An entry moves only when no call or task holds its key. So without a store, the entry of a call or
+task that outlasts the stop would be lost. Shortly before `drain_timeout`, such entries are copied.
 
 The next owner keeps a copy as a provisional entry. The key is still held, so nothing uses the copy
 until this member has closed. If the work ends in time, its entry replaces the copy.
@@ -26,8 +28,8 @@ class Copies:
     """Sends the copies of one dict.
 
     Attributes:
-        current: for each key, the member that has the entry as the last call has left it, or later.
-            That includes an entry that is gone.
+        current: for each key, the member whose copy has the changes of all calls that have ended.
+            That includes a deletion.
     """
 
     def __init__(self, group: Group, parts: Parts[..., bool]) -> None:
@@ -40,7 +42,9 @@ class Copies:
         self._to_withdraw: defaultdict[str, list[bytes]] = defaultdict(list)
         self._sent: set[bytes] = set()  # the keys of which a peer may have a copy
         self._unchanged: set[bytes] = set()  # no call has ended since the entry was encoded
-        self._skipped: set[bytes] = set()  # their entries could not be encoded since the last call
+        self._unencodable: set[bytes] = (
+            set()
+        )  # their entries could not be encoded since the last call
         self._owners = group.owners().names
         self.current: dict[bytes, str] = {}
 
@@ -56,31 +60,32 @@ class Copies:
         for key in keys:
             self.current.pop(key, None)
         self._unchanged.difference_update(keys)
-        self._skipped.difference_update(keys)
+        self._unencodable.difference_update(keys)
         self._send_soon([*filter(self._lacks_copy, keys)])
 
     def follow_owners(self) -> None:
-        """Rule 3 (Renew): a copy that its receiver passes on would give way to an initial entry."""
+        """Rule 3 (Renew): sends a copy again when its key gets another owner. The first receiver
+        would pass it on, but the new owner would then prefer its own initial entry."""
         owners = self._group.owners()
         if owners.names and owners.names != self._owners:
             self._owners = owners.names
-            self.renew([key for key, has in self.current.items() if has != owners.owner(key)])
+            self.renew([key for key, at in self.current.items() if at != owners.owner(key)])
 
     def is_impossible(self, key: bytes, owner: str) -> bool:
         """Whether no copy can be made now, as for an owner with a store."""
-        takes_none = owner in self._group.app.peers and owner not in self._parts.peers
-        return takes_none or key in self._skipped
+        refuses_copies = owner in self._group.app.peers and owner not in self._parts.peers
+        return refuses_copies or key in self._unencodable
 
     async def withdraw(self, keys: list[bytes]) -> None:
         """Rule 5 (Replace). Call this for keys that are free, before they are released."""
         while by_owner := self._by_owner([key for key in keys if key in self._sent]):
-            owner, some = by_owner.popitem()
-            self._to_withdraw[owner] += some
+            owner, owned = by_owner.popitem()
+            self._to_withdraw[owner] += owned
             async with self._sending[owner]:
                 waiting = self._to_withdraw.pop(owner, [])
                 if waiting and await self._request(owner, {}, waiting):
                     self._sent.difference_update(waiting)
-            if not self._sent.isdisjoint(some):
+            if not self._sent.isdisjoint(owned):
                 await asyncio.sleep(limits.REFUSED_SECONDS)
 
     def _lacks_copy(self, key: bytes) -> bool:
@@ -99,16 +104,16 @@ class Copies:
         return by_owner
 
     def _send_soon(self, keys: list[bytes]) -> None:
-        for owner, some in self._by_owner(keys).items():
+        for owner, owned in self._by_owner(keys).items():
             if owner not in self._to_copy:
                 waiting: dict[bytes, None] = {}
                 self._to_copy[owner] = waiting
                 task = self._group.app.spawn(self._send(owner))
                 task.add_done_callback(partial(self._forget, owner, waiting))
-            self._to_copy[owner] |= dict.fromkeys(some)
+            self._to_copy[owner] |= dict.fromkeys(owned)
 
     def _forget(self, owner: str, waiting: dict[bytes, None], _: object) -> None:
-        """For a task that was cancelled before its turn."""
+        """Drops the waiting keys of a `_send` that was cancelled before it got the lock."""
         if self._to_copy.get(owner) is waiting:
             del self._to_copy[owner]
 
@@ -152,7 +157,7 @@ class Copies:
             if not (encoded or group.entries.has_key(key) or is_in_call):
                 gone.append(key)
             elif not encoded:
-                self._skipped.add(key)
+                self._unencodable.add(key)
             batch |= encoded
             size += sum(map(len, encoded.values()))
         return batch, gone

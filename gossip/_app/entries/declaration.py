@@ -1,4 +1,8 @@
-"""Finds the types of a `handover`. If it has none, the error shows the line to write."""
+"""Finds the key and value types of a `handover`.
+
+Entries are encoded by their declared types, but a plain dict or a bare `Entries()` has none at run
+time. Such a declaration is refused. Where the source allows it, the error shows the line to write.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,8 @@ def _namespace_of(function: Callable[..., object]) -> dict[str, Any]:
 
 
 def _advice(function: Callable[..., object], handover: object) -> str:
-    """A line with wrong types would misread the entries. So any doubt gives only the example."""
+    """Says how to rewrite the declaration. Wrong types would misread the entries, so in doubt it
+    returns only a general example."""
     own = _namespace_of(function)
     options = _options_of(function.__name__, own)
     for namespace in own, *map(attributes_of, [*sys.modules.values()]):

@@ -1,5 +1,7 @@
-"""Each worker has only a part of the entries, and they move. So code that uses an entry at any time
-reads a wrong value, or makes a change that is lost. The guard refuses such code.
+"""Refuses code that uses an entry outside its calls.
+
+Each worker has only a part of the entries, and they move. Code that could use any entry at any time
+would read wrong values, and make changes that are lost. So these rules apply:
 
 | code | may use |
 |---|---|
@@ -9,9 +11,9 @@ reads a wrong value, or makes a change that is lost. The guard refuses such code
 | any other call | nothing |
 | other code, such as a thread without the call's context | an entry whose call runs now |
 
-No decision depends on who owns a key. So a test with one worker finds a wrong use, and a move
-never interrupts a right one. A refusal puts back what the code has removed, or `new[key] =
-old.pop(key)` would lose the entry.
+No rule depends on who owns a key. So a test with one worker finds each wrong use, and a move never
+interrupts a correct one. A refusal puts back what the code has removed; otherwise
+`new[key] = old.pop(key)` would lose the entry.
 """
 
 from __future__ import annotations
@@ -35,8 +37,8 @@ _last_removal: ContextVar[tuple[Group, bytes, object] | None] = ContextVar("remo
 
 
 class Guard:
-    """Guards the mapping of one `Group` until `close`. Any thread may call the methods `require_`,
-    which raise StateError. `GuardedDict` admits the usual uses without them."""
+    """Guards the mapping of one `Group` until `close`. Any thread may call the `require_*`
+    methods, which raise StateError. `GuardedDict` admits the usual uses without calling them."""
 
     def __init__(self, group: Group, mapping: Entries[Any, Any]) -> None:
         self._group = group
@@ -84,7 +86,7 @@ class Guard:
     def require_all(self) -> None:
         run = _executing_call()
         if run is not None and run.key is None:
-            self._open(run, changes=False)
+            self._admit_keyless(run, changes=False)
             return
         user = "code outside a call"
         if run is not None:
@@ -105,7 +107,7 @@ class Guard:
                     "this `handover` that you call by at_owner, or use `.local` in a test"
                 )
         elif run.key is None:
-            return self._open(run, changes=changes)
+            return self._admit_keyless(run, changes=changes)
         elif run.served.mapping is not self._mapping:
             self._refuse_undeclared(run, f"use the entry {reprlib.repr(key)}")
         elif _encoded(key) != run.key:
@@ -117,8 +119,8 @@ class Guard:
         return None
 
     def _is_held(self, key: object) -> bool:
-        """Whether the entry is here, stays, and is saved afterwards. A task always holds its key,
-        so that counts only for the task's own code."""
+        """Whether a call or task keeps the entry here, and saves it afterwards. A task holds its
+        key all the time, so that admits only the task's own code."""
         group = self._group
         data = _encoded(key)
         if data in group.executing:
@@ -126,8 +128,8 @@ class Guard:
         link = group.app.name, group.name, data, group.app.local.name
         return data in group.tasks and link in (nesting.held_by_callers.get() or ())
 
-    def _open(self, run: Run, *, changes: bool) -> KeylessCall:
-        """Admits a call without a key. One that has not waited for this group may lack entries."""
+    def _admit_keyless(self, run: Run, *, changes: bool) -> KeylessCall:
+        """Admits a call without a key, if it has waited for the entries of this group."""
         call: KeylessCall | None = run.keyless
         if call is None or self._group not in call.groups:
             self._refuse_undeclared(run, "use the entries")
@@ -149,7 +151,7 @@ class Guard:
         )
 
     def _refuse(self, text: str) -> NoReturn:
-        """Also logs, because nobody may await a background task."""
+        """Raises StateError. Also logs it, because a background task may never be awaited."""
         _undo_removals(text)
         self._group.entries.warn("refused", f"refuses a use of entries: {text}")
         raise StateError(text)
@@ -169,7 +171,8 @@ def _executing_call() -> Run | None:
 
 
 def _undo_removals(refusal: str) -> None:
-    """The call then fails even if it catches the refusal, because its deletion is undone."""
+    """Puts back what the current code has removed. A call whose removal is undone fails even if it
+    catches the refusal, or it would confirm a deletion that did not happen."""
     if (run := _executing_call()) is not None:
         if run.keyless is not None:
             has_undone = run.keyless.undo_removals()

@@ -1,17 +1,20 @@
-"""A call by `at` or `at_all` holds no key, so entries can move while it runs. The results of
-`at_all` would then miss an entry or count it twice, and a change could be lost.
+"""The rules for calls by `at` and `at_all` that use entries.
+
+Such a call holds no key, so entries can move while it runs. The results of `at_all` would then miss
+an entry or count it twice, and a change could be lost.
 
 An error in the middle of the function could lose an entry that it has taken out. So such a call is
 refused before it begins, or fails after it has ended:
 
 * A call by `at_all` names its caller's view. It waits until this member has exactly the entries
-  that it owns in that view, and fails if it has used entries without that, or if some have moved.
-* A function with `handover` waits until no entry here is provisional, because its change would give
-  way with that entry. A call by `at_all` waits for that, too.
+  that it owns in that view. If it uses entries, it fails if that wait was in vain, or if entries
+  have moved since.
+* A function with `handover` waits until no entry here is provisional, because an arriving entry
+  would replace that one, and the change with it. A call by `at_all` waits for that, too.
 * A call may put back what it has removed, even if the key has moved since. It adds no other key,
   because only the owner may, and the function cannot know the owner.
-* Once entries have moved, a missing key may be one of those. The write is then admitted, gives way
-  to the entry that has moved, and fails the call at its end.
+* Once entries have moved, a missing key may be one of those. The write is then admitted, but the
+  entry that has moved wins, and the call fails at its end.
 """
 
 from __future__ import annotations
@@ -26,8 +29,8 @@ from gossip.errors import ArgumentError, RequestError, UnavailableError
 
 
 class KeylessCall:
-    """One such call of a function that may use entries. The guard calls its methods for keys
-    in any thread.
+    """One such call of a function that may use entries. The guard may call `may_add`,
+    `undo_removals` and the `on_*` methods in any thread.
 
     Args:
         name: that of the function.
@@ -43,9 +46,9 @@ class KeylessCall:
         self.name = name
         self.groups = groups
         self.used: set[Group] = set()
-        self._own = own
+        self._own_group = own
         self._ownership = own.ownership
-        self._view = view
+        self._view_id = view
         self._active = own.ownership.view.active
         self._gaps: dict[Group, str] = {}  # why this member's part may be wrong
         self._moves_before: dict[Group, int] = {}
@@ -58,20 +61,20 @@ class KeylessCall:
         """Call this before the entries are loaded from a store."""
 
         def is_ready() -> bool:
-            if self._view is not None and self._ownership.has_left(self._view):
+            if self._view_id is not None and self._ownership.has_left(self._view_id):
                 return True  # it would wait in vain
             return not any(map(self._is_moving, self.groups))
 
         if not is_ready():
-            await self._own.app.until(is_ready, seconds)
+            await self._own_group.app.until(is_ready, seconds)
         self._active = self._ownership.view.active
         self._drops_before = {group: group.entries.drops for group in self.groups}
         self._gaps = dict.fromkeys(filter(self._is_moving, self.groups), _MOVING)
 
     def _is_moving(self, group: Group) -> bool:
-        if self._view is None:
-            return group is self._own and group.has_provisional_entries()
-        return group.has_provisional_entries() or not self._ownership.has_share_of(self._view)
+        if self._view_id is None:
+            return group is self._own_group and group.has_provisional_entries()
+        return group.has_provisional_entries() or not self._ownership.has_share_of(self._view_id)
 
     def begin(self) -> None:
         """Raises UnavailableError if the function has a `handover` that it could not use."""
@@ -79,12 +82,12 @@ class KeylessCall:
             self._moves_before[group] = group.entries.moves
             if self._is_moving(group):
                 self._gaps[group] = _MOVING
-            elif self._view is not None and (lacking := self._owners_without_function(group)):
+            elif self._view_id is not None and (lacking := self._owners_without_function(group)):
                 self._gaps[group] = f"{min(lacking)} has some of them, and lacks this function"
-        if self._own in self._gaps:
-            raise UnavailableError(_describe(self._own, self._gaps[self._own]))
+        if self._own_group in self._gaps:
+            raise UnavailableError(_describe(self._own_group, self._gaps[self._own_group]))
         # Such a gap may last, so it must not keep a function from converting the other entries.
-        for group in self.groups if self._view is not None else ():
+        for group in self.groups if self._view_id is not None else ():
             self._gaps.setdefault(group, group.find_gap())
 
     def _owners_without_function(self, group: Group) -> set[str]:
@@ -95,9 +98,9 @@ class KeylessCall:
         self._removed[key] = value
 
     def undo_removals(self) -> bool:
-        """Returns whether there were any. Leaves out a key that has got an entry in another form,
-        such as "7" for 7."""
-        entries = self._own.entries
+        """Puts back the removed entries, and returns whether there were any. Skips a key that has
+        got an entry in another form, such as "7" for 7."""
+        entries = self._own_group.entries
         removed = {
             key: value
             for key, value in self._removed.copy().items()
@@ -111,21 +114,21 @@ class KeylessCall:
     def may_add(self, key: object) -> bool:
         """Whether the function may write this key, which its dict lacks."""
         try:
-            has_had = self._has_had(key_bytes(key))
+            existed = self._existed(key_bytes(key))
         except ArgumentError:
             return False
-        return has_had or self._own.entries.moves != self._moves_before[self._own]
+        return existed or self._own_group.entries.moves != self._moves_before[self._own_group]
 
-    def _has_had(self, data: bytes) -> bool:
+    def _existed(self, data: bytes) -> bool:
         was_removed = not self._removed.keys().isdisjoint(equal_keys(data))
-        return was_removed or self._own.entries.has_key(data)
+        return was_removed or self._own_group.entries.has_key(data)
 
     def on_additions(self, keys: Iterable[object]) -> None:
         for key in keys:
-            if (data := self._own.entries.key_bytes(key)) is None:
+            if (data := self._own_group.entries.key_bytes(key)) is None:
                 continue
-            if not self._has_had(data):
-                self._own.give_way(key)
+            if not self._existed(data):
+                self._own_group.give_way(key)
                 self._failure = self._lost_change(key)
             for alias in equal_keys(data):
                 self._removed.pop(alias, None)
@@ -138,20 +141,23 @@ class KeylessCall:
                 self._failure = _describe(group, gap)
 
     async def confirm(self) -> None:
-        """Follows `end`, when the call is no reader any more. Raises RequestError."""
-        strays = await self._own.adopt(self._added.copy()) if self._added else []
+        """Call this after `end`, once the call has stopped reading. Raises RequestError."""
+        strays = await self._own_group.adopt(self._added.copy()) if self._added else []
         if self._failure:
             raise RequestError(self._failure)
         if strays:
             raise RequestError(self._lost_change(strays[0]))
 
     def _lost_change(self, key: object) -> str:
-        entry = f"the entry {reprlib.repr(key)} of {self._own.name}"
+        entry = f"the entry {reprlib.repr(key)} of {self._own_group.name}"
         return f"may lose its change of {entry}, which has moved meanwhile"
 
     def _gap_since(self, group: Group) -> str:
-        """A store also reloads entries, which is no move. An equal view may follow another."""
-        if self._view is None:
+        """Returns why entries may have been missed or repeated since the call began, or "".
+
+        `moves` also counts reloads from a store, so it matters only if the owners have changed.
+        Those are compared by identity, because they may have changed and changed back."""
+        if self._view_id is None:
             return ""
         if group.entries.drops != self._drops_before[group]:
             return "a call has dropped or borrowed one meanwhile. Call it again"

@@ -1,9 +1,9 @@
 """The entries of one `handover` dict: encodes those that leave, stores those that arrive, and
 reports what cannot move. It does not decide when an entry moves, or where.
 
-An entry that this version of the program cannot read, for example because a class has a new
-required field, is kept as bytes and moves like any other. Calls for its key are refused, so a
-rollback finds it.
+During a deploy, an entry may arrive that this version of the program cannot read, for example
+because a class has a new required field. It is kept as bytes, and moves like any other. Calls for
+its key are refused, so a rollback finds it unchanged.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def own_key(values: dict[Any, Any], key: object) -> object:
 
 
 class _KeyFinder:
-    """A dict returns no keys, but a lookup passes them to `__eq__`."""
+    """A lookup in a dict does not return the stored key, but passes it to `__eq__`."""
 
     def __init__(self, key: object) -> None:
         self.key = key
@@ -103,8 +103,8 @@ class LocalEntries:
     Attributes:
         mapping: what the functions have declared as `handover`.
         unread: the entries that cannot be decoded, by key. A UUID is there as its text.
-        provisional: the keys whose entries give way to any entry in use: those with which the dict
-            began, copies, and those that a call without a key has written after they had moved.
+        provisional: the keys whose entries any arriving entry in use replaces. These are initial
+            entries, copies, and what a call without a key has written after the entry had moved.
         listeners: a listener for each task that declares this dict as its `keys`, and for each
             function with `due`.
         timed: for each such function, whether the entry of a key has a time.
@@ -136,10 +136,10 @@ class LocalEntries:
         self._unread_bytes = 0
         self._unread_problem = ""
         self.refusal = ""
-        self._calls = 0
+        self._calls_ended = 0
         self._next_check = 0
-        self._reports: Counter[str] = Counter()
-        self._dropped: set[str] = set()
+        self._warning_counts: Counter[str] = Counter()
+        self._dropped_fields: set[str] = set()
 
     def __len__(self) -> int:
         return len(self.values) + len(self.unread)
@@ -200,8 +200,8 @@ class LocalEntries:
         pop = self.values.pop
         encode = self._encode
         now = time.perf_counter
-        ends = now() + limits.SLICE_SECONDS
-        most = limits.ENTRY_BYTES_MAX
+        slice_end = now() + limits.SLICE_SECONDS
+        bytes_max = limits.ENTRY_BYTES_MAX
         count = limits.TASK_BATCH_ENTRIES if self.listeners else limits.BATCH_ENTRIES
         for _ in range(min(len(keys), count)):
             if (key := keys.pop()) in self.provisional:
@@ -210,12 +210,12 @@ class LocalEntries:
             if self.unread:
                 self._drop_replaced(key)
             if (value := pop(key, _MISSING)) is not _MISSING:
-                data = encode(key, value, most)
+                data = encode(key, value, bytes_max)
                 if self.timed:
                     self.announce(key_bytes(key))
             elif key in self.unread:
                 value = self._pop_unread(key)
-                data = self._checked_size(key, bytes(value), most)
+                data = self._checked_size(key, bytes(value), bytes_max)
             else:
                 continue
             if data is None:
@@ -224,13 +224,13 @@ class LocalEntries:
                 continue
             taken[key] = value
             encoded.append(data)
-            if (size := size + len(data)) > limits.BATCH_BYTES or now() > ends:
+            if (size := size + len(data)) > limits.BATCH_BYTES or now() > slice_end:
                 break
         return taken, encoded, provisional
 
     def copy(self, key: bytes, taken: tuple[object, object] | None) -> dict[object, bytes]:
-        """Encodes the entries of a key, and leaves them in the dict. If it has none, encodes the
-        key and value `taken`."""
+        """Encodes the entries of a key, and leaves them in the dict. If the key has none, encodes
+        `taken`: the key and value that a running call has removed."""
         found = [
             (own_key(self.values, each), value)
             for each in equal_keys(key)
@@ -253,22 +253,29 @@ class LocalEntries:
 
     def _put(self, key: object, value: object, is_provisional: bool) -> None:
         self.values[key] = value
-        (self.provisional.add if is_provisional else self.provisional.discard)(key)
+        if is_provisional:
+            self.provisional.add(key)
+        else:
+            self.provisional.discard(key)
         if self.listeners and (data := self.key_bytes(key)) is not None:
             self.announce(data)
 
-    def _encode(self, key: object, value: object, most: int) -> bytes | None:
+    def _encode(self, key: object, value: object, bytes_max: int) -> bytes | None:
         try:
             data = self.codec.encode_to_move((key, value))
         except ArgumentError as error:
             self.report("encode", f"cannot hand over the entry {key!r}", str(error))
             return None
-        return data if len(data) <= limits.VALUE_BYTES_MAX else self._checked_size(key, data, most)
+        return (
+            data
+            if len(data) <= limits.VALUE_BYTES_MAX
+            else self._checked_size(key, data, bytes_max)
+        )
 
-    def _checked_size(self, key: object, data: bytes, most: int) -> bytes | None:
+    def _checked_size(self, key: object, data: bytes, bytes_max: int) -> bytes | None:
         entry = f"entry {key!r} of {self.name}, with {len(data):,} bytes"
-        if len(data) > most:
-            self.report("encode", f"cannot hand over the {entry}: the limit is {most:,}")
+        if len(data) > bytes_max:
+            self.report("encode", f"cannot hand over the {entry}: the limit is {bytes_max:,}")
             return None
         if len(data) > limits.VALUE_BYTES_MAX:
             self.report(
@@ -298,15 +305,18 @@ class LocalEntries:
     def report_dropped(self, fields: tuple[str, ...]) -> None:
         """All fields share one problem, so that they cannot displace the node's other problems. The
         codec has logged them."""
-        if self._dropped.issuperset(fields) or len(self._dropped) >= limits.LOSS_WARNINGS_MAX:
+        if (
+            self._dropped_fields.issuperset(fields)
+            or len(self._dropped_fields) >= limits.LOSS_WARNINGS_MAX
+        ):
             return
-        self._dropped.update(fields)
+        self._dropped_fields.update(fields)
         self._app.note_problem(
             "field-dropped",
             self.name,
-            f"drops {listed(self._dropped, limits.LOSS_WARNINGS_MAX)} from entries of {self.name} "
-            "that another version has written. If you need that data, deploy a version that "
-            "declares it",
+            f"drops {listed(self._dropped_fields, limits.LOSS_WARNINGS_MAX)} from entries of "
+            f"{self.name} that another version has written. If you need that data, deploy a "
+            "version that declares it",
         )
 
     def add(
@@ -321,7 +331,7 @@ class LocalEntries:
         unless `replace` is true. The entries of `provisional` only fill keys that have none."""
         self.moves += 1
         values = self.values
-        kept = 0
+        new_unread = 0
         is_plain = not (provisional or self.provisional or self.listeners)
         for key, value in entries:
             if is_plain and key not in values and type(value) is not Unread:  # the usual case
@@ -348,13 +358,13 @@ class LocalEntries:
                 self._put(key, value, key in provisional)
             elif self._unread_bytes + _cost(value) <= limits.UNREAD_BYTES_MAX:
                 self._put_unread(key, value)
-                kept += 1
+                new_unread += 1
             else:
                 full = f"it already keeps {self._unread_bytes:,} bytes that it cannot read"
                 self.discard(sender, f"{full}: {self._unread_problem}")
                 continue
             self.received += 1
-        if kept:
+        if new_unread:
             self.report(
                 "unread",
                 f"cannot read {len(self.unread)} entries of {self.name}",
@@ -426,7 +436,7 @@ class LocalEntries:
     # Checks at the end of a call, so that the program learns of a mistake before the first deploy.
 
     def require_not_replaced(self, name: str, value: object) -> None:
-        """`value` is what the global variable `name` now has instead of the mapping."""
+        """Raises StateError if the global variable `name` now holds another mapping, `value`."""
         if issubclass(type(value), Mapping):
             raise StateError(
                 f"the changes of {self.name} are neither moved nor stored, because another mapping "
@@ -450,18 +460,20 @@ class LocalEntries:
     def after_call(self, key: object) -> None:
         """Warns of an entry that can no longer move. The checks become rarer, and large entries
         make them rarer still, so that they take little time for each call."""
-        self._calls += 1
-        if self._calls <= self._next_check:
+        self._calls_ended += 1
+        if self._calls_ended <= self._next_check:
             return
         if (value := self.values.get(key, _MISSING)) is not _MISSING:
             size = len(self._encode(key, value, limits.ENTRY_BYTES_MAX) or b"")
-            pause = min(self._calls, limits.CHECK_CALLS_MAX)
-            self._next_check = self._calls + max(pause, size // limits.CHECK_BYTES_PER_CALL)
+            pause = min(self._calls_ended, limits.CHECK_CALLS_MAX)
+            self._next_check = self._calls_ended + max(pause, size // limits.CHECK_BYTES_PER_CALL)
 
     def warn(self, kind: str, text: str) -> int:
         """Logs a problem of this dict, more and more rarely. Returns how often it has occurred."""
-        self._reports[kind] += 1
-        if (count := self._reports[kind]).bit_count() == 1:  # the 1st, 2nd, 4th, 8th and so on
+        self._warning_counts[kind] += 1
+        if (
+            count := self._warning_counts[kind]
+        ).bit_count() == 1:  # the 1st, 2nd, 4th, 8th and so on
             self._app.warn(text if count == 1 else f"{text} ({count} times so far)")
         return count
 

@@ -1,4 +1,8 @@
-"""The mapping in which a program keeps its entries."""
+"""`Entries`: the mapping in which a program keeps its state for each key.
+
+A plain dict cannot tell who uses it, so it cannot refuse a use whose result would be wrong.
+`Entries` wraps a dict, and asks the guard (guard.py) before each use.
+"""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
-"""Cancels tasks at their deadlines, with one timer for all of them. `asyncio.timeout` would create
-and cancel a timer for each call."""
+"""Cancels tasks at their deadlines.
+
+`asyncio.timeout` would create and cancel a timer for each call, although few calls time out. So all
+tasks share one timer, which is set to the earliest deadline.
+"""
 
 from __future__ import annotations
 

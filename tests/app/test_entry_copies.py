@@ -118,7 +118,7 @@ class Denied(Exception):
     pass
 
 
-def chats(app, worker, *, has_tasks=False, store="", item=str, drain_timeout=20):
+def chats(app, worker, *, has_tasks=False, clean_up=60, store="", item=str, drain_timeout=20):
     """With `has_tasks`, each key stays held until the worker closes."""
     worker.settings = {"drain_timeout": drain_timeout, "store": store}
     chats = gossip.Entries[str, list[item]]()
@@ -195,7 +195,7 @@ def chats(app, worker, *, has_tasks=False, store="", item=str, drain_timeout=20)
         if worker.name == "w0":
             with suppress(asyncio.CancelledError):
                 await asyncio.Event().wait()
-            await asyncio.sleep(60)
+            await asyncio.sleep(clean_up)
 
     if has_tasks:
         app.task(keys=chats, cancel_again=False)(watch)
@@ -245,6 +245,12 @@ async def test_a_call_that_has_time_or_a_store_is_not_cancelled(world, store, se
 @story_test()
 async def test_the_entry_of_a_call_that_outlasts_the_stop_is_copied(world, name):
     _, outcomes, entries = await stop_beside(world, name, 30)
+    assert (outcomes, entries) == ({gossip.RequestError}, [["said"]] * len(ROOMS))
+
+
+@story_test()
+async def test_a_cancelled_call_puts_its_entry_back_after_the_task_of_that_entry_has_ended(world):
+    _, outcomes, entries = await stop_beside(world, "summarize", 30, has_tasks=True, clean_up=0)
     assert (outcomes, entries) == ({gossip.RequestError}, [["said"]] * len(ROOMS))
 
 

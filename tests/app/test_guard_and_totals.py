@@ -177,6 +177,38 @@ async def test_a_refusal_brings_back_no_entry_that_an_earlier_call_has_deleted(w
 
 
 @once
+async def test_a_refused_call_brings_back_no_entry_that_its_task_has_deleted(world):
+    def declare(app, worker):
+        rooms = gossip.Entries[str, int]({"k": 1})
+
+        @app.function(handover=rooms)
+        async def misuse(key: str) -> None:
+            len(rooms)
+
+        @app.task(keys=rooms)
+        async def close(key: str) -> None:
+            del rooms[key]
+            worker.deletions += 1
+            try:
+                await asyncio.Event().wait()
+            finally:
+                await asyncio.sleep(5)
+
+        worker.misuse = misuse
+        worker.rooms = rooms.local
+        worker.deletions = 0
+
+    [worker] = await Pool(world, declare).add()
+    await asyncio.sleep(1)
+    assert worker.deletions == 1
+    with pytest.raises(gossip.RemoteError, match="cannot use all entries"):
+        await on(worker, worker.misuse.at_owner("k"))
+    await asyncio.sleep(30)
+    assert worker.deletions == 1
+    assert worker.rooms == {}
+
+
+@once
 async def test_a_total_works_again_when_the_row_that_cannot_be_read_is_deleted(world):
     pool, old = await filled(world, store=URL)
     [new] = await pool.add(1, partial(site, store=URL, values=list[int]))

@@ -23,7 +23,7 @@ from collections.abc import Iterable
 from contextvars import ContextVar
 from typing import Any, NoReturn
 
-from gossip._app.entries.group import Group
+from gossip._app.entries.group import BY_TASK, Group
 from gossip._app.entries.keyless_call import KeylessCall
 from gossip._app.entries.mapping import Entries
 from gossip._app.functions import nesting
@@ -79,7 +79,8 @@ class Guard:
             call.on_removal(key, value)
         else:
             data = key_bytes(key)
-            item = key, value, _executing_call()
+            remover = _executing_call() or (BY_TASK if self._is_in_task(data) else None)
+            item = key, value, remover
             group.taken[data] = item
             _last_removal.set((group, data, item))
 
@@ -121,10 +122,12 @@ class Guard:
     def _is_held(self, key: object) -> bool:
         """Whether a call or task keeps the entry here, and saves it afterwards. A task holds its
         key all the time, so that admits only the task's own code."""
-        group = self._group
         data = _encoded(key)
-        if data in group.executing:
-            return True
+        return data in self._group.executing or self._is_in_task(data)
+
+    def _is_in_task(self, data: bytes | None) -> bool:
+        """Whether the current code belongs to the task of this key."""
+        group = self._group
         link = group.app.name, group.name, data, group.app.local.name
         return data in group.tasks and link in (nesting.held_by_callers.get() or ())
 
@@ -182,8 +185,9 @@ def _undo_removals(refusal: str) -> None:
             run.undone = refusal
     elif (last := _last_removal.get()) is not None:
         group, data, item = last
-        if group.taken.get(data) is item:  # or else that call or task has ended
-            group.undo_removal(data, None)
+        taken = group.taken.get(data)
+        if taken is not None and taken is item:  # or else that call or task has ended
+            group.undo_removal(data, taken[2])
 
 
 def _encoded(key: object) -> bytes | None:

@@ -30,6 +30,18 @@ CORE = {
 }
 
 
+RELEASE = re.compile(r"(?<![\d.])0\.[1-9]\d*\.\d+(?!\.?\w)|\breleases? before \d[\d.]*")
+OPEN_STORED_DATA = (
+    "gossip/_admin/snapshot_archive.py",
+    "gossip/_runtime/storage/state_db.py",
+    "gossip/catalog/persistence.py",
+    "gossip/catalog/saved_statuses.py",
+    "engine/fsm.go",
+    "engine/log_store.go",
+    "engine/tombstones.go",
+)
+
+
 @pytest.fixture(autouse=True, scope="module")
 def _free_the_syntax() -> Iterator[None]:
     """The syntax trees are large, and have no cycles that the collector would have to find."""
@@ -52,6 +64,14 @@ def test_lines_are_at_most_100_characters() -> None:
 def test_nothing_is_marked_as_left_for_later() -> None:
     found = (rules.matches(rules.UNFINISHED, path, text) for path, text in code_files())
     assert_none(fault for faults in found for fault in faults)
+
+
+@pytest.mark.slow
+def test_only_code_that_opens_stored_data_names_a_release() -> None:
+    shipped = re.compile(r"gossip/.*\.(py|pyi|pyx|pxi)|engine/\w+(?<!_test)\.go")
+    paths = {*filter(shipped.fullmatch, FILES)}.difference(OPEN_STORED_DATA)
+    assert_none(fault for path in paths for fault in rules.matches(RELEASE, path, FILES[path]))
+    assert all(RELEASE.search(FILES[path]) for path in OPEN_STORED_DATA)
 
 
 @pytest.mark.slow

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from gossip._app.context import AppContext
 from gossip._app.functions.feature import Calls
-from gossip._app.rate_limit.feature import RateLimits
 from gossip._host.siblings import recycles_only_worker
 from gossip.errors import ConfigError
 
@@ -15,7 +14,8 @@ def require_successor(app: AppContext) -> None:
     if not app.serve or app.store is not None or app.node._retry_join.facts().seeds:
         return
     functions = app.features[Calls].declared.values() if Calls in app.features else ()
-    has_state = RateLimits in app.features or any(each.handover is not None for each in functions)
+    has_limits = any(each.kind == "limit" for each in app.features)
+    has_state = has_limits or any(each.handover is not None for each in functions)
     if has_state and recycles_only_worker():
         text = (
             "this server replaces its only worker after some requests, and would lose the entries "

@@ -3,8 +3,12 @@ mesh's access rules, stored as shared records). Each member responds with a chec
 
 from __future__ import annotations
 
-from gossip._serf.record_maps import SharedRecords
+from typing import TYPE_CHECKING
+
 from gossip.members import encode_name
+
+if TYPE_CHECKING:
+    from gossip._serf.record_maps import SharedRecords
 
 QUERY = "_serf_gossip-checksum"
 

@@ -152,3 +152,11 @@ atexit.register(at_exit)
 node = gossip.blocking.Node("a", bind="127.0.0.1:0", plaintext=True).start()
 """
     assert output_of(program) == {"1"}
+
+
+def test_every_blocking_name_is_there_and_a_wrong_one_is_not() -> None:
+    names = gossip.blocking.__all__
+    assert {"Cache", "Limit", "Presence"} <= set(names) <= set(dir(gossip.blocking))
+    found = [getattr(gossip.blocking, name).__name__.removeprefix("Blocking") for name in names]
+    assert found == names
+    assert not hasattr(gossip.blocking, "Knot")

@@ -8,14 +8,6 @@ from enum import Enum, auto
 
 from gossip._app import limits
 from gossip._io.clean_up import Cancellations
-from gossip._io.randomness import rng
-
-
-def restart_delay(failures: int) -> float:
-    """The seconds to wait after this many failures in a row."""
-    seconds = limits.TASK_RESTART_SECONDS * 2.0 ** min(failures - 1, 30)
-    shortest = min(seconds, limits.TASK_RESTART_SECONDS_MAX / limits.TASK_RESTART_JITTER)
-    return shortest * rng.uniform(1, limits.TASK_RESTART_JITTER)
 
 
 class State(Enum):

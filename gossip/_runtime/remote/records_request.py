@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from gossip._runtime.remote.report_request import MARK
 from gossip.members import Address, Member, Status
-from gossip.records import Record
 
 if TYPE_CHECKING:
     from gossip._runtime.handles.replicated_state import State
+    from gossip.records import Record
 
 START = MARK + b'{"prefixes":'
 
@@ -57,13 +57,18 @@ def respond(request: bytes, state: State | None, members: Iterable[Member]) -> b
 
 def decode_response(data: bytes) -> PoolRecords:
     """Raises ValueError, with the reason why the node has sent no records."""
+    from gossip.records import Record  # a node without replicated state only refuses requests
+
     fields = _decode(data)
     if "records" not in fields:
         raise ValueError(fields.get("refusal", "its response is invalid"))
     try:
         members = [_member(*row) for row in fields["members"]]
-        records = [_record(*row) for row in fields["records"]]
-    except (TypeError, KeyError) as error:
+        records = [
+            Record(str(owner), str(key), b64decode(value))
+            for owner, key, value, *_ in fields["records"]
+        ]
+    except (TypeError, KeyError, ValueError) as error:
         raise ValueError(f"its response is invalid: {error!r}") from None
     return PoolRecords(members, records)
 
@@ -73,10 +78,6 @@ def _member(name: Any, address: Any, status: Any, silent: Any, unstable: Any, *_
     return Member(
         str(name), place, b"", Status(status), silent=bool(silent), unstable=bool(unstable)
     )
-
-
-def _record(owner: Any, key: Any, value: Any, *_: Any) -> Record:
-    return Record(str(owner), str(key), b64decode(value))
 
 
 def _encode(**fields: object) -> bytes:

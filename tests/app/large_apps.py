@@ -30,8 +30,8 @@ def _check_view(owners):
     servers = [each for each in members.known.values() if each.role.phase != "client"]
     assert all(each.epoch or each.dropped for each in servers), "a refresh skipped a member"
     roles = {each.name: each.role for each in members}
-    if owners._takes_part:
-        roles[owners._name] = owners._role
+    if owners._state.takes_part:
+        roles[owners._name] = owners._state.role
     assert _facts(view) == _facts(View(roles)), "a refresh skipped a role"
     answers = owners._prober.is_responsive if owners._prober else bool
     reachable = {each for each in members if each.peer and answers(each.name)}
@@ -51,34 +51,34 @@ def _facts(view):
 def _check_skipped(owners, member):
     """A look at this member would change no wait, start no release, and send no status."""
     assert member.is_at_rest(owners.phase), "a refresh skipped a change"
-    if not owners._takes_part:
+    if not owners._state.takes_part:
         return
     has_released = member.term.synced or (
-        member.term.released and not owners._syncs.replace_releases
+        member.term.released and not owners._state.syncs.replace_releases
     )
     is_awaited = bool(member.epoch and not has_released)
     assert is_awaited == (member in owners.members.unreleased), "a refresh skipped a release"
-    if not owners._role.version:
+    if not owners._state.role.version:
         return
     session, term = member.session, member.session.status.term
-    if not (session.sent or term) and member.role.phase == "starting" and owners._vouch():
+    vouch = owners._state.vouch(owners._refreshed_at)
+    if not (session.sent or term) and member.role.phase == "starting" and vouch:
         return
     assert session.sent, "a refresh skipped the first status"
     assert not session.is_list_due, "a refresh skipped a list"
     expected = session.sent._replace(
-        role=ROLE.encode(owners._role),
-        term=owners._term,
+        role=ROLE.encode(owners._state.role),
+        term=owners._state.term,
         seen=term,
         epoch=member.epoch,
-        released=owners._syncs.is_ordered
+        released=owners._state.syncs.is_ordered
         and member.given.release == (term, owners.phase == "draining"),
         acknowledged=member.done,
-        syncs=owners._syncs.are_needed,
+        syncs=owners._state.syncs.are_needed,
         synced=0,
         held=b"",
     )
     assert session.sent == expected, "a refresh skipped a status"
-    vouch = owners._vouch()
     if vouch and member.epoch and member.role.phase == "active":
         has_it = session.sent_vouch == (term, vouch)
-        assert has_it or owners._vouches.is_settled(term), "a refresh skipped a vouch"
+        assert has_it or owners._state.vouches.is_settled(term), "a refresh skipped a vouch"

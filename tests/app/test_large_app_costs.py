@@ -13,7 +13,7 @@ import pytest
 import gossip.sim
 from gossip._app import limits
 from gossip._app.context import AppContext
-from gossip._app.ownership.feature import Ownership
+from gossip._app.ownership.state import OwnerState
 from gossip._app.ownership.view import Servers
 from gossip._app.values.codec import unpack
 from gossip._link.ack_monitor import AckMonitor
@@ -177,7 +177,7 @@ async def test_a_member_rarely_wakes_while_a_newcomer_does_not_answer_it(world, 
     await pool.add()  # its list tells all members of the first newcomer
     await asyncio.sleep(2)
     ack_checks = count_calls(monkeypatch, AckMonitor, "_check")
-    refreshes = count_calls(monkeypatch, Ownership, "_refresh_view")
+    refreshes = count_calls(monkeypatch, OwnerState, "derive")
     await asyncio.sleep(2)
     assert ack_checks == []
     assert sum(each.settled for (each,) in refreshes) == 1

@@ -13,6 +13,7 @@ from gossip._app.entries.receivers import Receivers
 from gossip._app.ownership import majority
 from gossip._app.ownership.feature import Ownership
 from gossip._app.ownership.members import Members
+from gossip._app.ownership.state import OwnerState
 from gossip._app.ownership.view import Servers
 from tests.app.pool import Pool, assert_caught, on, story_test
 from tests.app.site import KEYS, LIMIT, Site, block_loop, cut, never_at
@@ -128,8 +129,8 @@ async def test_no_call_runs_on_the_stale_entry_of_a_worker_that_has_just_resumed
 
 
 def keep_the_term_when_dropped(patch):
-    begin = Ownership._begin_term
-    patch(Ownership, "_begin_term", lambda self: self.settled or begin(self))
+    begin = OwnerState.begin_term
+    patch(OwnerState, "begin_term", lambda self, now: self.settled or begin(self, now))
 
 
 @story_test()
@@ -217,7 +218,7 @@ def wait_for_no_acknowledgement(patch):
     drain = Ownership.drain
 
     def impatient(self):
-        self._patient = False
+        self._acknowledgements._is_patient = False
         return drain(self)
 
     patch(Ownership, "drain", impatient)

@@ -14,6 +14,7 @@ import pytest
 from gossip._app.entries import handover, mover
 from gossip._app.messages import Peer
 from gossip._app.ownership import asks, feature, members, view, vouches, waits
+from gossip._app.ownership.state import OwnerState
 from tests.app.pool import assert_caught, on, story_test
 from tests.app.site import KEYS, LIMIT, VERSIONS, Site, block_loop, cut, never_at, report_silence
 
@@ -218,12 +219,12 @@ def forget_after_a_timeout(patch):
 
 
 def never_vouch(patch):
-    patch(feature.Ownership, "_vouch", lambda _: b"")
+    patch(OwnerState, "vouch", lambda *_: b"")
 
 
 def pass_on_no_vouch(patch):
-    vouch = feature.Ownership._vouch
-    patch(feature.Ownership, "_vouch", lambda self: vouch(self) if self.settled else b"")
+    vouch = OwnerState.vouch
+    patch(OwnerState, "vouch", lambda self, now: vouch(self, now) if self.settled else b"")
 
 
 def let_a_vouch_cover_all_keys(patch):

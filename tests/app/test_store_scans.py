@@ -13,7 +13,7 @@ from gossip._app.entries.stored.loader import RowLoader
 from gossip._app.entries.stored.scanner import PossibleOwners
 from gossip._app.feature import Feature
 from gossip._app.functions.keeper import Keeper
-from gossip._app.ownership.feature import Ownership
+from gossip._app.ownership.state import OwnerState
 from gossip._app.ownership.view import Servers, seed_of
 from gossip._store import limits
 from gossip._store.model import ModelEngine, model_at
@@ -160,7 +160,7 @@ async def test_members_that_wait_for_a_scan_rarely_wake(world, monkeypatch, is_b
 @once
 async def test_a_newcomer_does_not_refresh_for_each_member(world, monkeypatch):
     pool = await start(world, 12)
-    refreshes = count_calls(monkeypatch, Ownership, "_refresh_view")
+    refreshes = count_calls(monkeypatch, OwnerState, "derive")
     [new] = await pool.add()
     assert 0 < sum(each.app.local.name == new.name for (each,) in refreshes) < 12
 

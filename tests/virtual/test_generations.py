@@ -40,7 +40,7 @@ CAPPED = {
     "Members._gone",  # FORMER_MEMBERS_MAX
     "MemberTracker._recent",  # RECENT_MAX
     "VersionedCache._entries",  # ENTRIES_MAX, and each change empties it
-    "Ownership._former_views",  # FORMER_VIEWS
+    "OwnerState.former_views",  # FORMER_VIEWS
     "LongWaits.watch",  # the causes of the last wait only
     "Served",  # samples of calls
     # `ServiceStates` prunes these when their number has doubled:

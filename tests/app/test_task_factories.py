@@ -22,7 +22,7 @@ def test_a_release_that_is_cancelled_early_leaves_no_coroutine_unawaited():
         asyncio.get_running_loop().set_task_factory(factory)
         group = SimpleNamespace(has_dict=True, release=lambda _: asyncio.Event().wait())
         for turns in range(3):
-            task = spawn(Handover._release(SimpleNamespace(_all=[group]), []))
+            task = spawn(Handover._release(SimpleNamespace(_all_groups=[group]), []))
             for _ in range(turns):
                 await asyncio.sleep(0)
             task.cancel()

@@ -180,7 +180,7 @@ async def test_a_member_rarely_wakes_while_a_newcomer_does_not_answer_it(world, 
     refreshes = count_calls(monkeypatch, OwnerState, "derive")
     await asyncio.sleep(2)
     assert ack_checks == []
-    assert sum(each.settled for (each,) in refreshes) == 1
+    assert sum(state.settled for state, *_ in refreshes) == 1
 
 
 @gossip.sim.test(seeds=1)

@@ -162,7 +162,7 @@ async def test_a_newcomer_does_not_refresh_for_each_member(world, monkeypatch):
     pool = await start(world, 12)
     refreshes = count_calls(monkeypatch, OwnerState, "derive")
     [new] = await pool.add()
-    assert 0 < sum(each.app.local.name == new.name for (each,) in refreshes) < 12
+    assert 0 < sum(state._name == new.name for state, *_ in refreshes) < 12
 
 
 # Faults of the member that scans.

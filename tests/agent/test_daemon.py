@@ -109,7 +109,9 @@ def test_an_agent_that_was_left_alone_calls_its_seeds_again() -> None:
 DEPLOY = gossip.UserEvent("deploy", b"", 1, True)
 
 
-def handle(command: str, *events: HandledEvent, timeout: float = PATIENCE) -> None:
+def handle(
+    command: str, *events: HandledEvent, timeout: float = PATIENCE, patience: float = PATIENCE
+) -> None:
     """Runs a handler for events that come all at once, until it has done its work."""
 
     async def scenario() -> None:
@@ -118,7 +120,7 @@ def handle(command: str, *events: HandledEvent, timeout: float = PATIENCE) -> No
         running = EventHandlersComponent(SimpleNamespace(node=a, config=own))
         for event in events:
             running.handle(event)
-        await running.finish(PATIENCE)
+        await running.finish(patience)
 
     asyncio.run(scenario())
 
@@ -135,6 +137,12 @@ def test_a_handler_that_never_ends_is_ended_with_its_children(
 def test_a_handler_that_writes_without_end_is_ended(caplog: pytest.LogCaptureFixture) -> None:
     handle("yes", DEPLOY)
     assert "for user:deploy wrote more than 1 MiB and is stopped" in caplog.text
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+def test_a_handler_may_write_1_mib(caplog: pytest.LogCaptureFixture, excess: int) -> None:
+    handle(f"head -c {(1 << 20) + excess} /dev/zero", DEPLOY)
+    assert ("wrote more than 1 MiB" in caplog.text) == bool(excess)
 
 
 def test_a_handler_that_fails_is_told_with_its_last_words(
@@ -211,6 +219,12 @@ def test_too_many_events_for_a_slow_handler_are_dropped_and_told(
     assert told.read_text() == "0\n1\n"
     assert "is too slow: 2 events wait for it" in caplog.text
     assert "missed 3 events" in caplog.text
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+def test_1024_events_may_wait_for_a_handler(caplog: pytest.LogCaptureFixture, excess: int) -> None:
+    handle("true", *[DEPLOY] * (1024 + excess), patience=0)
+    assert ("is too slow" in caplog.text) == bool(excess)
 
 
 @contextmanager

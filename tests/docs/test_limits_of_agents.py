@@ -46,6 +46,13 @@ def test_node_meta_may_take_400_bytes_as_tags(tmp_path):
         load(tmp_path, {"node_meta": {"rack": "x" * (room + 1)}})
 
 
+def test_an_agent_has_up_to_64_handlers():
+    handlers = [f"echo {number}" for number in range(65)]
+    load_settings({"event_handlers": handlers[:64]}, environment={})
+    with pytest.raises(gossip.ConfigError, match="65 handlers"):
+        load_settings({"event_handlers": handlers}, environment={})
+
+
 @pytest.mark.sockets(runs=1)
 async def test_a_token_beyond_loopback_needs_16_characters():
     async with services("a") as found:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
 import gossip
+from gossip import _internal
 from gossip._admin import limits
 from gossip._admin.app_health import app_health
 from gossip._admin.app_rates import Counters, recent_rates
@@ -19,11 +19,20 @@ from gossip._admin.context import AdminContext
 from gossip._admin.doctor import diagnose, problem_finding
 from gossip._admin.redaction import redacted, redacted_worker
 from gossip._admin.reports import status_of
-from gossip._admin.workers import Worker, app_digest, app_digests, ask_worker, runs_app
+from gossip._admin.workers import (
+    Worker,
+    app_digest,
+    app_digests,
+    ask_worker,
+    failed_worker,
+    runs_app,
+)
 from gossip._io.randomness import rng
 from gossip._io.socket_owner import find_listening_process
 from gossip._util.jsonable import to_jsonable
 from gossip._util.problem_codes import LEVELS, Scope, has_scope
+
+_NEWER_ON_THE_PAGE = "members", "suspect", "checks"
 
 
 async def _ask(context: AdminContext, members: Sequence[gossip.Member]) -> list[Worker]:
@@ -38,27 +47,20 @@ async def _ask(context: AdminContext, members: Sequence[gossip.Member]) -> list[
 def _remember(context: AdminContext, workers: Sequence[Worker]) -> None:
     names = (name for each in workers if each.report for name in each.report.apps)
     context.app_names.update({app_digest(name): name for name in names})
-    context.called_apps.update({it.member.name: it.called_apps for it in workers if it.report})
 
 
-def _served_apps(context: AdminContext, member: gossip.Member) -> frozenset[str]:
-    """Tags do not tell a client from a worker, so one without a report counts as a worker."""
-    return app_digests(member).difference(context.called_apps.get(member.name, ()))
-
-
-def _workers(context: AdminContext) -> list[gossip.Member]:
-    """The members that belong to apps. A worker that has failed does so for `FAILED_WARNS_SECONDS`,
-    and for as long as no other serves its app."""
+def _workers(context: AdminContext) -> list[Worker]:
+    """The members that belong to apps, without reports. A worker that has failed does so for
+    `FAILED_WARNS_SECONDS`, and for as long as its app is down; but not once that is stopped."""
     members = [each for each in context.node.members() if each.status != "left" and runs_app(each)]
-    live = (each for each in members if each.status != "failed")
-    served = {it for each in live for it in _served_apps(context, each)}
+    workers = [Worker(each) for each in members if each.status != "failed"]
+    served = {it for each in workers for it in each.served_apps}
+    stopped = _internal.serf(context.node).stopped_apps()
     since = time.monotonic() - limits.FAILED_WARNS_SECONDS
-
-    def is_missed(member: gossip.Member) -> bool:
-        own = _served_apps(context, member)
-        return bool(own if member.since > since else own - served)
-
-    return [each for each in members if each.status != "failed" or is_missed(each)]
+    for each in members:
+        if each.status == "failed":
+            workers.append(failed_worker(each, stopped if each.since > since else stopped | served))
+    return workers
 
 
 async def _with_pid(worker: Worker, counters: Counters) -> Worker:
@@ -74,9 +76,9 @@ async def _with_pid(worker: Worker, counters: Counters) -> Worker:
 async def apps(context: AdminContext, counters: Counters) -> list[dict[str, Any]]:
     """Returns the summary of each app, with its `level`. Its functions have their rates since the
     last call with these `counters`, in place of their rows for each worker."""
-    asked = await _ask(context, [it for it in _workers(context) if it.status != "failed"])
-    members = _workers(context)
-    workers = {each.name: Worker(each) for each in members if each.status == "failed"}
+    live = [it.member for it in _workers(context) if it.member.status != "failed"]
+    asked = await _ask(context, live)
+    workers = {it.member.name: it for it in _workers(context) if it.member.status == "failed"}
     workers |= {each.member.name: await _with_pid(each, counters) for each in asked}
     rates = recent_rates(asked, counters)
     found = summarize([*workers.values()], None, None, context.app_names.values())
@@ -100,7 +102,7 @@ def _worst_first(app: Mapping[str, Any]) -> tuple[int, str]:
 
 async def checkup(context: AdminContext) -> dict[str, Any]:
     """Returns the findings of `gossip doctor`, and what `overview` needs of each app. The findings
-    leave out failed members, of which the page has newer data."""
+    leave out the state of members and checks, of which the page has newer data."""
     workers: list[Worker] = []
 
     async def ask(_: gossip.Node, members: Sequence[gossip.Member]) -> list[Worker]:
@@ -108,8 +110,9 @@ async def checkup(context: AdminContext) -> dict[str, Any]:
         return asked
 
     found = await examine(context, [], ask)
-    own = {(each.code, each.where, each.text) for each in context.node.problems()}
-    shown = {it: redacted(it) for it in found.problems if (it.code, it.where, it.text) in own}
+    # `_ask` has redacted those of workers.
+    problems = [it if it.worker else redacted(it) for it in found.problems]
+    own = map(redacted, context.node.problems())
     summaries = summarize(workers, None, None, context.app_names.values())
     # The doctor has a finding for each worker, where a summary has one for all with that problem.
     grouped = {
@@ -119,12 +122,13 @@ async def checkup(context: AdminContext) -> dict[str, Any]:
         if has_scope(it["code"], Scope.WORKER, Scope.APP, Scope.JOB)
     }
     kinds = {(each["code"], each["level"]) for each in grouped.values()}
-    of_agent = {problem_finding(each, found.name, is_agent=True) for each in shown.values()}
-    diagnosed = diagnose(replace(found, problems=(*(shown.get(it, it) for it in found.problems),)))
+    of_agent = {problem_finding(each, found.name, is_agent=True) for each in own}
+    diagnosed = diagnose(replace(found, problems=(*problems,)))
     others = (
         each.as_dict()
         for each in diagnosed
-        if each.code != "members" and (each in of_agent or (each.code, each.level) not in kinds)
+        if each.code not in _NEWER_ON_THE_PAGE
+        and (each in of_agent or (each.code, each.level) not in kinds)
     )
     findings = [*others, *grouped.values()]
     return {
@@ -148,9 +152,10 @@ def overview(context: AdminContext, checked: Mapping[str | None, Any]) -> list[d
     checked: the `apps` of the last `checkup`. The list of members is newer, and overrides them.
     """
     members: dict[str | None, dict[str, str]] = {}
-    for member in _workers(context):
-        for name in _apps_of(context, member):
-            members.setdefault(name, {})[member.name] = status_of(member)
+    for each in _workers(context):
+        for digest in sorted(each.apps):
+            status = status_of(each.member) if digest in each.served_apps else "client"
+            members.setdefault(context.app_names.get(digest), {})[each.member.name] = status
     found = []
     for name, statuses in members.items():
         last = checked.get(name, {"statuses": {}, "findings": [], "totals": {}})
@@ -174,22 +179,13 @@ async def by_member(context: AdminContext) -> dict[str, list[str | None]]:
 
 
 async def learn_names(context: AdminContext) -> bool:
-    """Asks one worker of each app whose name is unknown. Returns whether all names are known.
-
-    Also asks the only member of an app: if that is a client, its crash takes no app down.
-    """
+    """Asks one worker of each app whose name is unknown. Returns whether all names are known."""
     members, names = context.node.members(), context.app_names
     for digest in names.keys() - {it for each in members for it in app_digests(each)}:
         del names[digest]
-    running = {each.name for each in members if each.status != "left" and runs_app(each)}
-    for name in context.called_apps.keys() - running:
-        del context.called_apps[name]
     live = [each for each in members if each.status == "alive"]
     workers = {it: each for each in rng.sample(live, len(live)) for it in app_digests(each)}
     asked = {each.name: each for digest, each in workers.items() if digest not in names}
-    sizes = Counter(it for each in live for it in app_digests(each))
-    alone = (each for digest, each in workers.items() if sizes[digest] == 1)
-    asked |= {each.name: each for each in alone if each.name not in context.called_apps}
     await asyncio.gather(*(_ask_for_names(context, each) for each in asked.values()))
     return workers.keys() <= names.keys()
 

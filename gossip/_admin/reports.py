@@ -116,6 +116,11 @@ def display_status(status: str, *, silent: bool, unstable: bool) -> str:
     return "silent" if silent else "unstable" if unstable else str(status)
 
 
+def is_quiet(status: str) -> bool:
+    """Whether a member with this `display_status` does not answer, but has not failed yet."""
+    return status in ("suspect", "silent")
+
+
 def status_of(member: Member) -> str:
     """The `display_status` of a member."""
     return display_status(member.status, silent=member.silent, unstable=member.unstable)

@@ -9,7 +9,7 @@ from statistics import median_high, median_low
 
 from gossip._admin.doctor import CLOCK_WARNS, Finding, clock_finding, problem_finding
 from gossip._admin.pool_problems import RESOLVED_AFTER_SECONDS
-from gossip._admin.workers import Worker, shared_problems
+from gossip._admin.workers import Worker, as_seen_by, shared_problems
 from gossip._util.problem_codes import Scope, has_scope
 from gossip._util.text import listed, printable
 from gossip.evidence import Problem
@@ -80,11 +80,9 @@ def _findings_of(member: Member, problems: Iterable[Problem]) -> list[Finding]:
     since = time.time() - RESOLVED_AFTER_SECONDS
     found: list[Finding] = []
     for problem in problems:
-        finding = problem_finding(problem, member.name)
-        # A problem about another node's address may be stale: it is not cleared when that address
-        # works again.
-        if (problem.code, problem.where) == ("advertise", member.name):
-            found.insert(0, Finding(problem.code, problem.text))
+        finding = problem_finding(as_seen_by(member.name, problem), member.name)
+        if finding and problem.code == "advertise":
+            found.insert(0, finding)
         elif finding and not has_scope(problem.code, Scope.MISMATCH):
             found.append(finding)
         elif finding and problem.at > since:

@@ -21,7 +21,6 @@ from typing import Any
 
 from gossip._io import clock
 from gossip._link.manager import Links
-from gossip._runtime.remote import report_request
 from gossip._topics import limits
 from gossip._topics.gap_detection import GapTracker
 from gossip.errors import GossipError
@@ -59,13 +58,9 @@ class OldFailures:
         self._links.dialer.call_soon(lambda: driver.closed or driver.tasks.start(work()))
 
     async def _check_uptime(self, member: Member) -> None:
-        driver, name = self._driver, encode_name(member.name)
-        wait_ns = round(self._links.layer.config.tcp_timeout * 1e9)
         with suppress(GossipError):
-            if driver.core.can(name, "problems"):
-                ask = partial(driver.core.ask, name, report_request.UPTIME_REQUEST, wait_ns)
-                response: asyncio.Future[Any] = driver.submit(ask)
-                uptime = report_request.decode_uptime(await response)
+            if self._driver.core.can(encode_name(member.name), "problems"):
+                uptime = await self._links.layer.ask_uptime(member.name)
                 if clock.monotonic() - uptime < member.since - limits.NEW_PROCESS_SECONDS:
                     self._report()
                 return

@@ -25,10 +25,12 @@ if TYPE_CHECKING:
 
 
 async def ask_for_failed(pool: LocalPool, *, only_local: bool) -> list[PoolMember]:
-    """Returns the failed members that nodes remember, but that are missing from `pool.members`.
+    """Returns the failed members that nodes remember, but that are missing from `pool.members`."""
+    return failed_earlier(await ask_some(pool, only_local=only_local), pool.members)
 
-    Asks several nodes, because a node that started after a failure may not know about it.
-    """
+
+async def ask_some(pool: LocalPool, *, only_local: bool) -> list[Worker]:
+    """Asks several nodes, because a node that started after a failure may not know about it."""
     from gossip._admin.workers import ask_worker  # here, as `gossip members` rarely needs it
 
     live = await pool.as_seen_here(each for each in pool.members if each.status == "alive")
@@ -38,7 +40,7 @@ async def ask_for_failed(pool: LocalPool, *, only_local: bool) -> list[PoolMembe
         ask_worker(each, pool.keys, pool.label, limits.FAILED_QUERY_SECONDS)
         for each in asked[: limits.FAILED_QUERIES_MAX]
     )
-    return failed_earlier(await asyncio.gather(*requests), pool.members)
+    return await asyncio.gather(*requests)
 
 
 def failed_earlier(workers: Iterable[Worker], known: Iterable[Member]) -> list[PoolMember]:

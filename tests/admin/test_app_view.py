@@ -9,6 +9,7 @@ import gossip
 from gossip._admin import app_view
 from gossip._admin.app_rates import recent_rates
 from gossip._admin.context import AdminContext
+from gossip._admin.redaction import redacted
 from gossip._admin.workers import Worker, runs_app
 from gossip._runtime.remote.report_request import AppReport, Report
 from gossip._store.rows import StoreError
@@ -63,6 +64,17 @@ def test_a_worker_that_has_missed_a_round_counts_from_its_last_report():
     blocked = [Worker(member("a"), error="no answer")]
     assert last_rates([reporting("a", 100, 0)], blocked) is None
     assert last_rates([reporting("a", 100, 0)], blocked, [reporting("a", 110, 50)])["calls"] == 5
+
+
+async def test_the_page_gets_no_exception_of_the_agents_own_tasks():
+    async with node("agent") as own:
+        own._require_open().problems.dead_tasks["sync"] = "a task has failed: KeyError('secret')"
+        [finding] = (await app_view.checkup(AdminContext(own)))["findings"]
+    assert finding["text"] == "a background task has failed; gossip doctor has the details"
+
+
+def test_the_text_of_an_unknown_code_is_hidden():
+    assert "secret" not in redacted(gossip.Problem(0, "of-a-later-release", "", "secret")).text
 
 
 @pytest.mark.slow

@@ -24,6 +24,8 @@ async def doctor(*arguments):
         ("raft-folder", "NOTE", [0, 0]),
         ("voters", "WARN", [0, 1]),
         ("zones", "WARN", [0, 0]),
+        ("suspect", "WARN", [0, 0]),
+        ("checks", "FAIL", [0, 0]),
         ("keys", "FAIL", [1, 1]),
     ],
 )

@@ -2,22 +2,18 @@
 
 import asyncio
 import os
-import random
-import time
-from contextlib import AsyncExitStack
 
 import pytest
 
 import gossip
-from gossip._admin import app_view, commands, limits
+from gossip._admin import app_view, limits
 from gossip._admin.app_health import app_health
 from gossip._admin.app_summary import summarize
-from gossip._admin.workers import Worker, runs_app
+from gossip._admin.workers import Worker, runs_app, served_digests
 from gossip._runtime.remote import remote_probe
-from gossip._util.problem_codes import LEVELS
 from gossip.catalog import TTL, Check, Health
 from gossip.catalog.records import CHECK, write_check
-from gossip.servers.http import ui_data, ui_reports
+from gossip.servers.http import ui_data
 from gossip.servers.http.ui_feed import UIFeed
 from gossip.servers.http.ui_state import UIState
 from gossip.servers.http.ui_verdict import NEWS_SECONDS, Known, verdict
@@ -25,7 +21,7 @@ from tests.support.catalog_nodes import node, services
 from tests.support.dns_pool import Instance, Pool
 from tests.support.http_client import ask, server
 from tests.support.page_data import Page
-from tests.support.site_workers import seats, site, worker, workers
+from tests.support.site_workers import app_member, seats, site, worker, workers
 from tests.support.waiting import until
 
 NOW = 100_000.0
@@ -75,9 +71,8 @@ def test_a_client_is_not_counted_as_a_worker():
     assert (found["well"], found["all"]) == (1, 2)
 
 
-def test_the_summary_of_an_app_whose_workers_have_all_failed_has_a_failure(monkeypatch):
-    monkeypatch.setattr("gossip._admin.app_summary.runs_app", lambda *_: True)
-    member = gossip.Member("w", gossip.Address("127.0.0.1", 1), status=gossip.Status.FAILED)
+def test_the_summary_of_an_app_whose_workers_have_all_failed_has_a_failure():
+    member = app_member("w", "site", status=gossip.Status.FAILED)
     [summary] = summarize([Worker(member)], "site", None)
     first = summary["findings"][0]
     assert (first["level"], first["text"][:16]) == ("FAIL", "app site is down")
@@ -173,6 +168,8 @@ def test_a_service_in_maintenance_is_a_note_unless_a_check_fails_too():
     found = catalog.headline()
     assert (found["kind"], found["level"]) == ("maintenance", "NOTE")
     assert (found["names"], found["node"], found["check"]["notes"]) == (["web"], "b", "new disk")
+    service = catalog.state.get("services", "web")
+    assert (service["status"], service["up"]) == ("maintenance", 1)
     catalog.report(2.0, "disk full")
     assert catalog.headline()["level"] == "FAIL"
 
@@ -197,33 +194,37 @@ def test_the_feed_calls_maintenance_by_its_name():
     }
 
 
-async def test_the_first_sync_is_no_news_but_what_follows_is(monkeypatch):
+def news(served):
+    items = served.page._state.rows("news").values()
+    return {(each["kind"], node) for each in items for node in each["nodes"]}
+
+
+async def test_the_first_sync_with_an_older_pool_is_no_news_but_what_follows_is(monkeypatch):
     monkeypatch.setattr(ui_data, "SYNC_SECONDS", 3600)
     async with services("b") as b, server("a") as a:
         await b.register("old", check=TTL(3600))
         await b.node.join(str(a.services.node.address))
         [old] = (await Page(a).changes("services"))["services"]["old"]["instances"].values()
-        assert (old["since"], (await Page(a).ask())["tables"].get("news", {})) == (None, {})
+        await until(lambda: a.page._has_met_older)
+        assert (old["since"], news(a)) == (None, set())
     monkeypatch.setattr(ui_data, "SYNC_SECONDS", 0.01)
-    async with server("a") as a, node("b", a.services.node):
+    async with node("b") as b, server("a") as a:
+        await b.join(str(a.services.node.address))
         await until(lambda: a.page._has_synced)
         async with node("c", a.services.node):
             await until(lambda: "c" in a.page.feed.names)
-            [item] = (await Page(a).changes("news"))["news"].values()
-    assert (item["kind"], item["nodes"][-1]) == ("joined", "c")
+            assert news(a) == {("joined", "c")}
 
 
-async def test_the_first_members_are_news_at_an_agent_that_has_been_alone_for_long(monkeypatch):
+async def test_a_member_that_is_younger_than_the_agent_is_news_and_an_older_one_is_not(monkeypatch):
     monkeypatch.setattr(ui_data, "SYNC_SECONDS", 3600)
-    monkeypatch.setattr(ui_data, "ALONE_SECONDS", 0.0)
-    async with server("a") as a:
-        await until(lambda: a.page._has_synced)
-        async with services("b") as b:
-            await b.register("web", check=TTL(3600))
-            await b.node.join(str(a.services.node.address))
-            await until(lambda: a.page._state.get("services", "web"))
-            news = (await Page(a).changes("news"))["news"].values()
-    assert {each["kind"] for each in news} == {"joined", "registered"}
+    async with node("old") as old, server("a") as a, services("b") as b:
+        await b.register("web", check=TTL(3600))
+        await b.node.join(str(a.services.node.address))
+        await until(lambda: news(a) == {("joined", "b"), ("registered", "b")})
+        await old.join(str(a.services.node.address))
+        await until(lambda: a.page._has_met_older)
+        assert ("joined", "old") not in news(a)
 
 
 @pytest.mark.slow
@@ -263,54 +264,6 @@ async def test_a_worker_without_a_report_has_its_pid(monkeypatch):
     assert [(it["status"], it["pid"]) for it in view["workers"]] == [("blocked", os.getpid())]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", [1, 2])
-async def test_through_random_faults_the_page_has_the_level_of_the_doctor(seed, monkeypatch):
-    monkeypatch.setattr(ui_reports, "DOCTOR_SECONDS", 0.0)
-    rng, frozen, report_at = random.Random(seed), set(), remote_probe.report_at
-
-    async def unless_frozen(address, *arguments):
-        if address in frozen:
-            raise remote_probe.NoResponseError("it does not answer")
-        return await report_at(address, *arguments)
-
-    monkeypatch.setattr(remote_probe, "report_at", unless_frozen)
-    async with server("a") as a, AsyncExitStack() as stack:
-        own, admin = a.services.node, a.page._admin
-        live = [*await stack.enter_async_context(workers(own, "w1", "w2", "w3"))]
-        await until(lambda: sum(map(runs_app, own.alive())) == 3)
-
-        async def agree_on(level):
-            findings = (await commands.doctor(admin))["findings"]
-            levels = (each["level"] for each in findings if each["level"] in ("FAIL", "WARN"))
-            if min(levels, key=LEVELS.index, default=None) != level:
-                return False  # the fault has not shown yet, or the machine is busy
-            began = time.time()
-            page = await Page(a).value("verdict", such=lambda it: (it["checked_at"] or 0) > began)
-            return page["level"] == level
-
-        faults = {"function-error": "WARN", "overload": "FAIL", "field-dropped": None}
-        faults |= {"freeze": "FAIL", "kill": "FAIL"}
-        for fault in rng.sample([*faults], len(faults)):
-            victim = rng.choice(live)
-            context = victim.node._apps["site"].context
-            if fault == "freeze":
-                frozen.add(victim.node.address)
-            elif fault == "kill":
-                live.remove(victim)
-                await victim.node.close()
-                await until(lambda: any(each.status == "failed" for each in own.members()))
-            else:
-                context.note_problem(fault, "count", "has a fault")
-            await until(lambda: agree_on(faults[fault]), 60)  # noqa: B023
-            frozen.clear()
-            if fault == "kill":
-                await own.force_leave(victim.node.name)
-            else:
-                context.resolve_problem(fault, "count")
-            await until(lambda: agree_on(None), 60)
-
-
 @pytest.mark.parametrize(
     ("members", "apps", "first"),
     [
@@ -320,7 +273,7 @@ async def test_through_random_faults_the_page_has_the_level_of_the_doctor(seed, 
     ],
 )
 def test_maintenance_is_the_headline_only_if_nothing_is_wrong(members, apps, first):
-    nodes = {"b": {"name": "b", "problems": [{"status": "critical", "type": "maintenance"}]}}
+    nodes = {"b": {"name": "b", "status": "maintenance", "problems": [{}]}}
     found = verdict(Known(AGENT, members, {}, nodes, apps, checked_at=NOW))
     assert found["headline"]["kind"] == first
 
@@ -364,8 +317,30 @@ async def test_a_killed_client_takes_no_app_down_but_a_worker_with_its_name_does
         await until(lambda: own.member("x").status == "failed")
         assert (app_view.overview(admin, {}), await app_view.apps(admin, {})) == ([], [])
         async with workers(own, "x", bind=bind, **QUICK):
-            await until(lambda: admin.called_apps.get("x") == set())
+            await until(lambda: served_digests(own.member("x")))
         await until(lambda: own.member("x").status == "failed")
+        assert [each["is_down"] for each in app_view.overview(admin, {})] == [True]
+
+
+@pytest.mark.slow
+async def test_an_app_that_is_stopped_after_a_crash_is_not_down_until_it_crashes_again():
+    async with server("a", **QUICK) as a, node("stays", own := a.services.node, **QUICK):
+        admin = a.page._admin
+
+        async def crash(name):
+            async with worker(name, own, seats, **QUICK) as started:
+                await until(lambda: own.member(name) and runs_app(own.member(name)))
+                await started.node.close()
+            await until(lambda: own.member(name).status == "failed")
+
+        await crash("first")
+        assert [each["is_down"] for each in app_view.overview(admin, {})] == [True]
+        async with worker("stops", own, seats, **QUICK):
+            await until(lambda: any(map(runs_app, own.alive())))
+            await crash("second")
+        await until(lambda: own.member("stops").status == "left")
+        assert (app_view.overview(admin, {}), await app_view.apps(admin, {})) == ([], [])
+        await crash("third")
         assert [each["is_down"] for each in app_view.overview(admin, {})] == [True]
 
 

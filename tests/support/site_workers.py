@@ -6,8 +6,16 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from types import SimpleNamespace
 
 import gossip
+from gossip._admin.workers import app_digest
+from gossip._serf.tags import CHANNELS, encode_tags
 
 from .catalog_nodes import node
+
+
+def app_member(name, *apps, **fields):
+    """A row of a member table. An app that is named twice is only called, as by a client."""
+    meta = encode_tags({CHANNELS: "".join(map(app_digest, apps))})
+    return gossip.Member(name, gossip.Address("127.0.0.1", 1), meta, **fields)
 
 
 def site():

@@ -60,7 +60,8 @@ class AppReport:
 class Report:
     """What a node says about itself. `stats` is `Stats.as_dict()`. `clock` is its Unix time.
     `failed` lists the most recently failed members, each with the seconds since its failure.
-    `synced` is whether the node has had the records of another machine."""
+    `synced` is whether the node has had the records of another machine.
+    `stopped` has the digests of the apps that it has seen stop after a worker had failed."""
 
     host: str
     pid: int
@@ -71,6 +72,7 @@ class Report:
     clock: float = 0.0
     failed: list[tuple[Member, float]] = field(default_factory=list)
     synced: bool = False
+    stopped: frozenset[str] = frozenset()
 
 
 def encode_request(key: str | None) -> bytes:
@@ -138,9 +140,9 @@ def decode_response(data: bytes) -> Report:
             for name, address, meta, age, tags, *_ in report["failed"]
         ]
         synced = _checked(report["synced"], bool)
-        return Report(
-            host, int(report["pid"]), release, problems, stats, apps, clock, failed, synced
-        )
+        stopped = frozenset(map(str, report.get("stopped", ())))
+        pid = int(report["pid"])
+        return Report(host, pid, release, problems, stats, apps, clock, failed, synced, stopped)
     except (TypeError, KeyError, OverflowError, RecursionError) as error:
         raise ValueError(repr(error)) from None
 

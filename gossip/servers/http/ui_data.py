@@ -12,6 +12,7 @@ from typing import Any
 
 import gossip
 from gossip._admin import app_view
+from gossip._admin.connectivity import uptime_of
 from gossip._admin.context import AdminContext
 from gossip._io.randomness import rng
 from gossip._io.tasks import cancel_and_wait, spawn
@@ -30,10 +31,6 @@ CATALOG_INTERVAL = 0.25
 
 SYNC_SECONDS = 2.0
 """How long the records of the pool may take to follow its members into the tables."""
-
-ALONE_SECONDS = 45.0
-"""A pool calls an agent that has restarted within about this time, by default. So the members that
-come to one that has been alone for longer are new."""
 
 NAMES_PER_SECOND, NAMES_PAUSE_MAX = 100, 60.0
 """All agents ask the first worker of a new app for its name. They spread their requests to about
@@ -54,8 +51,11 @@ class UIData:
         self._reports = ChainMap({"verdict": Report(self._verdict, lambda _: 0.0)}, REPORTS)
         self._readings = Readings(admin, self._reports)
         self._started = time.time()
+        self._began = time.monotonic()
         self._has_synced = False
-        self._has_peers = asyncio.Event()
+        self._younger: set[str] = set()  # members that have started after this agent
+        self._has_met_older = False
+        self._is_in_doubt = asyncio.Event()
         self._members_changed = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
         self.feed = UIFeed(self._state, self._is_news)
@@ -138,37 +138,51 @@ class UIData:
         async for event in self._admin.node.events(*FEED_EVENTS, InternalUpdate):
             now = time.time()
             self.feed.apply_event(event, now, now - time.monotonic())
-            if isinstance(event, gossip.MemberJoined):  # a worker may take the name of a client
-                self._admin.called_apps.pop(event.member.name, None)
             self._members_changed.set()
-            if len(self.feed.names) > 1:
-                self._has_peers.set()
 
     def _has_pool(self) -> bool:
         admin = self._admin
         return len(admin.node.alive()) > 1 and admin.ready() and not admin.not_synced()
 
-    def _is_news(self, node: str) -> bool:
-        """Whether a join or a registration on this node has happened just now. Those that the first
-        sync brings can be of any age."""
-        if self._has_synced:
+    def _is_news(self, node: str) -> bool | None:
+        """Whether a join or a registration on this node has happened just now; None until that is
+        known. Those that the first sync with an older pool brings can be of any age."""
+        if self._has_synced or node in self._younger:
             return True
         own = self._admin.node
-        is_alone = not self._has_peers.is_set() and len(own.alive()) == 1
-        return (is_alone or node == to_jsonable(own.name)) and self._admin.ready()
+        if node == to_jsonable(own.name) or not own.joined:
+            return self._admin.ready()
+        if self._has_met_older:
+            return False
+        self._is_in_doubt.set()
+        return None
 
     async def _await_first_sync(self) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(ALONE_SECONDS):
-                await self._has_peers.wait()
         with suppress(gossip.ClosedError):
-            if not self._has_peers.is_set() and self._admin.ready():
-                self._has_synced = not self._admin.not_synced()
-            await self._has_peers.wait()
+            while not (self._has_synced or self._has_met_older):
+                await self._is_in_doubt.wait()
+                self._has_met_older = not await self._is_oldest()
+                self._is_in_doubt.clear()
+                self.feed.decide(are_news=not self._has_met_older)
             while not self._has_synced:
                 has_pool = self._has_pool()
                 await asyncio.sleep(SYNC_SECONDS)
                 self._has_synced = has_pool
+
+    async def _is_oldest(self) -> bool:
+        """Whether all live members say that they have started after this agent. In a pool that has
+        run before, the first answer mostly decides."""
+        node = self._admin.node
+        while True:
+            others = {to_jsonable(it.name): it for it in node.alive() if it.name != node.name}
+            self._younger.intersection_update(others)
+            unknown = [*others.keys() - self._younger]
+            if not unknown:
+                return True
+            for name in unknown:
+                if await uptime_of(node, others[name]) > time.monotonic() - self._began:
+                    return False
+                self._younger.add(name)
 
     async def _learn_app_names(self) -> None:
         """Runs without a page, too: once all workers of an app have failed, none can name it."""

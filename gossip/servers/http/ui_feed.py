@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import islice
 from typing import Any
 
 import gossip
+from gossip._admin.check_problems import level_of, node_checks
 from gossip._admin.reports import status_of
 from gossip._util.jsonable import to_jsonable
+from gossip._util.problem_codes import FAIL, NOTE, WARN
 from gossip.catalog import Catalog, Check, Health, Instance
 from gossip.catalog.records import worst
 from gossip.consul import read_event
@@ -24,6 +27,9 @@ MERGE_GAP, MERGE_SPAN = 5.0, 60.0
 """Events with the same kind and reason are merged into one item of the feed. `MERGE_GAP` is the
 maximum time between two such events, and `MERGE_SPAN` the maximum time that one item covers, both
 in seconds."""
+
+STATUSES = {FAIL: "critical", WARN: "warning", NOTE: "maintenance", None: "passing"}
+"""The status of a check, an instance, a service or a node, by its level. The worst is first."""
 
 NODES_MAX = 5
 TEXT_MAX = 300
@@ -41,9 +47,13 @@ class UIFeed:
     Times are in Unix seconds.
     """
 
-    def __init__(self, state: UIState, is_news: Callable[[str], bool] = lambda _: True) -> None:
-        """is_news: whether a join or a registration on the node of this name has just happened."""
+    def __init__(
+        self, state: UIState, is_news: Callable[[str], bool | None] = lambda _: True
+    ) -> None:
+        """is_news: whether a join or a registration on the node of this name has just happened;
+        None if `decide` will say."""
         self._is_news = is_news
+        self._undecided: deque[Callable[[], None]] = deque(maxlen=ITEMS_MAX)
         self.names: set[str] = set()  # member names, unescaped
         self._state = state
         self._recent: deque[_Item] = deque(maxlen=ITEMS_MAX)
@@ -74,8 +84,7 @@ class UIFeed:
                 self._add(now, kind, node=member.name, why=why)
             case gossip.MemberJoined(member):
                 self._update_member(member, started)
-                if self._is_news(to_jsonable(member.name)):
-                    self._add(now, "joined", node=member.name)
+                self._add_if_news(now, "joined", "", member.name)
             case gossip.MemberLeft(member):
                 self._update_member(member, started)
                 self._add(now, "left", node=member.name)
@@ -144,18 +153,18 @@ class UIFeed:
         for name in {name for name, _ in self._node_indexes.items() ^ before.items()}:
             row, previous = None, self._state.get("nodes", to_jsonable(name))
             if (host := catalog.host(name)) is not None:
-                checks = catalog.checks_on(host)[len(host.own_checks) :]
-                own = [each for each in checks if not each.service_id]
+                own = node_checks(catalog, host)
                 problems = _problems(own, previous, now)
                 was_in_maintenance = _maintenance(previous["problems"] if previous else [])
                 check = _maintenance(problems)
-                if check and not was_in_maintenance and before and self._is_news(host.name):
-                    self._add(now, "maintenance", node=host.name, text=check["notes"])
+                if check and not was_in_maintenance and before:
+                    self._add_if_news(now, "maintenance", "", host.name, text=check["notes"])
                 external = None if host.port else host.address
                 if problems or external:
                     row = {
                         "name": to_jsonable(host.name),
                         "external": external,
+                        "status": _status(own),
                         "problems": problems,
                     }
             self._state.put("nodes", to_jsonable(name), row)
@@ -175,9 +184,8 @@ class UIFeed:
                 current["since"] = previous["since"] if is_same else round(now)
                 if previous["own"] != current["own"]:  # a node failure has its own item
                     self._add_check_result(now, current)
-            elif self._is_news(current["node"]):
+            elif self._add_if_news(now, "registered", current["name"], current["node"]):
                 current["since"] = round(now)
-                self._add(now, "registered", current["name"], node=current["node"])
         for key in before.keys() - after.keys():
             gone = before[key]
             member = self._state.get("members", gone["node"])
@@ -200,6 +208,22 @@ class UIFeed:
         self._state.put("services", name, _service(rows) if rows else None)
 
     # The activity feed.
+
+    def _add_if_news(self, now: float, kind: str, name: str, node: str, **more: Any) -> bool:
+        add = partial(self._add, now, kind, name, node, **more)
+        is_news = self._is_news(to_jsonable(node))
+        if is_news:
+            add()
+        elif is_news is None:
+            self._undecided.append(add)
+        return bool(is_news)
+
+    def decide(self, *, are_news: bool) -> None:
+        """Adds or drops the items for which `is_news` has returned None."""
+        while self._undecided:
+            add = self._undecided.popleft()
+            if are_news:
+                add()
 
     def _add(self, now: float, kind: str, name: str = "", node: str = "", **more: Any) -> None:
         node = to_jsonable(node)
@@ -269,17 +293,21 @@ def _service(instances: Mapping[str, Row]) -> Row:
     statuses = Counter(each["status"] for each in instances.values())
     return {
         "name": next(iter(instances.values()))["name"],
-        "status": next(each for each in ("critical", "warning", "passing") if statuses[each]),
-        "up": len(instances) - statuses["critical"],
+        "status": next(each for each in STATUSES.values() if statuses[each]),
+        "up": statuses["passing"] + statuses["warning"],
         "instances": instances,
     }
 
 
-def _cut_off(instance: Instance, own: Health) -> str | None:
+def _status(checks: Sequence[Check]) -> str:
+    return STATUSES[level_of(checks)]
+
+
+def _cut_off(instance: Instance) -> str | None:
     """The state of its member, if that is why it is down. The checks of a failed member are old."""
     if instance.host.failed:
         return "failed"
-    if instance.status is own:
+    if level_of(instance.checks[: len(instance.host.own_checks)]) is None:
         return None
     return "silent" if instance.host.silent else "unstable"
 
@@ -297,9 +325,9 @@ def _to_json(instance: Instance, previous: Row | None, now: float) -> Row:
         "id": instance.id,
         "address": str(gossip.Address(instance.address, instance.port)),
         "tags": list(instance.tags),
-        "status": str(instance.status),
+        "status": _status(instance.checks),
         "own": str(worst(own)),
-        "cut_off": _cut_off(instance, worst(own)),
+        "cut_off": _cut_off(instance),
         "since": None,
         "problems": _problems(own, previous, now),
     }
@@ -316,15 +344,16 @@ def _problems(checks: Sequence[Check], previous: Row | None, now: float) -> list
     )
     names = Counter(each.name for each in checks)
     problems = [each for each in checks if each.status is not Health.PASSING]
+    problems.sort(key=lambda each: (each.status is not Health.CRITICAL, each.type == "maintenance"))
     return [
         {
             "name": each.name if names[each.name] == 1 else f"{each.name} ({each.id})",
             "id": each.id,
             "at": arrived.get((each.id, each.output), round(now)),
             "type": each.type,
-            "status": str(each.status),
+            "status": _status([each]),
             "output": each.output,
             "notes": each.notes if each.type == "maintenance" else "",
         }
-        for each in sorted(problems, key=lambda check: check.status is not Health.CRITICAL)
+        for each in problems
     ]

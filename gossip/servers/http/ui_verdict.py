@@ -10,13 +10,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from gossip._util.problem_codes import FAIL, LEVELS, NOTE, WARN
+from gossip._admin.reports import is_quiet
+from gossip._util.problem_codes import FAIL, NOTE, WARN
+from gossip.servers.http.ui_feed import STATUSES
 from gossip.servers.http.ui_state import Row
 
 NEWS_SECONDS = 60.0
 """For how long the failure of a member comes before warnings, unless a service is down."""
-
-_STATUSES = {FAIL: "critical", WARN: "warning"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class Known:
         agent: its own state.
         members, services, nodes: the tables of `UIFeed`.
         apps: the result of `app_view.overview`.
-        findings: those of the doctor, apart from failed members.
+        findings: those of the doctor, apart from the state of members and checks.
         checked_at: when the doctor began its last look; None before its first result.
         error: why the doctor has no result.
         refused: whether the machines of the other members refuse the connections of an isolated
@@ -46,13 +46,15 @@ class Known:
 
 
 def verdict(known: Known) -> Row:
-    """Returns the worst `level`, which is None if nothing is known to be wrong, and the `headline`.
+    """Returns the `headline`, and the worst `level` that `gossip doctor` would find now: `FAIL`,
+    `WARN` or None.
 
     A headline has a `kind`, and the facts that the page needs to word it.
     """
-    concerns = sorted(_concerns(known), key=lambda each: each["level"] == NOTE)
+    concerns = [*_concerns(known)]
+    levels = {each["level"] for each in concerns}
     return {
-        "level": min((each["level"] for each in concerns), key=LEVELS.index, default=None),
+        "level": next((each for each in (FAIL, WARN) if each in levels), None),
         "headline": concerns[0] if concerns else _all_clear(known),
         "apps": known.apps,
         "findings": known.findings,
@@ -78,15 +80,16 @@ def _concerns(known: Known) -> Iterator[Row]:
     if failure and known.agent["now"] < failure["at"] + NEWS_SECONDS:
         yield failure
     yield from _of_services(known, WARN)
-    if quiet := [it for it, row in known.members.items() if row["status"] in ("suspect", "silent")]:
+    if quiet := [it for it, row in known.members.items() if is_quiet(row["status"])]:
         yield _concern("quiet", WARN, names=quiet)
     yield from _of_nodes(known, WARN)
     yield from _of_findings(known, WARN)
-    yield from _of_service_maintenance(known)
     if failure:
         yield failure
     if known.agent["isolated"]:
         yield _concern("refused", FAIL)
+    yield from _of_nodes(known, NOTE)
+    yield from _of_service_maintenance(known)
 
 
 def _concern(kind: str, level: str | None, **facts: Any) -> Row:
@@ -95,7 +98,7 @@ def _concern(kind: str, level: str | None, **facts: Any) -> Row:
 
 def _of_agent(known: Known) -> Iterator[Row]:
     if not known.agent["ready"]:
-        yield _concern("starting", WARN)
+        yield _concern("starting", None)
     elif known.agent["not_synced"]:
         yield _concern("not-synced", FAIL)
     elif known.agent["isolated"] and not known.refused:
@@ -109,7 +112,7 @@ def _failure(known: Known) -> Row | None:
         return None
     failed.sort(key=lambda each: each[1]["since"] or 0, reverse=True)
     names, latest = [name for name, _ in failed], failed[0][1]
-    ill = _ill_services(known, FAIL)
+    ill = [each for each in _ill_services(known) if each["status"] == STATUSES[FAIL]]
     affected = [
         it for it in ill if any(_has_failed(known, one) for one in it["instances"].values())
     ]
@@ -135,9 +138,9 @@ def _share(app: Row) -> Row:
     return {"name": app["name"], "well": app["well"], "all": len(app["workers"])}
 
 
-def _ill_services(known: Known, level: str) -> list[Row]:
+def _ill_services(known: Known) -> list[Row]:
     """The smallest share of working instances first."""
-    ill = [each for each in known.services.values() if each["status"] == _STATUSES[level]]
+    ill = [each for each in known.services.values() if each["status"] != STATUSES[None]]
     return sorted(ill, key=lambda each: (each["up"] / len(each["instances"]), each["name"]))
 
 
@@ -145,11 +148,9 @@ def _of_services(known: Known, level: str) -> Iterator[Row]:
     """The services that suffer from something other than a failed member or maintenance."""
     services, by_reason = [], dict[object, list[Row]]()
     # A service has the status of its worst instance, which must not hide the warning of another.
-    for service in _ill_services(known, FAIL) + _ill_services(known, WARN):
+    for service in _ill_services(known):
         instances = (it for it in service["instances"].values() if not _has_failed(known, it))
-        if ill := [
-            it for it in instances if it["status"] == _STATUSES[level] and not _is_planned(it)
-        ]:
+        if ill := [it for it in instances if it["status"] == STATUSES[level]]:
             services.append(service)
         for each in ill:
             for reason in _reasons(each):
@@ -168,21 +169,6 @@ def _of_services(known: Known, level: str) -> Iterator[Row]:
         )
 
 
-def _is_planned(instance: Row) -> bool:
-    """Whether maintenance is all that takes it out of service."""
-    types = {each["type"] for each in instance["problems"] if each["status"] == "critical"}
-    return types == {"maintenance"} and not instance["cut_off"]
-
-
-def _of_service_maintenance(known: Known) -> Iterator[Row]:
-    instances = (it for each in _ill_services(known, FAIL) for it in each["instances"].values())
-    if planned := [*filter(_is_planned, instances)]:
-        names, first = [*dict.fromkeys(each["name"] for each in planned)], planned[0]
-        yield _concern(
-            "maintenance", NOTE, names=names, node=first["node"], check=first["problems"][0]
-        )
-
-
 def _reasons(instance: Row) -> list[object]:
     if instance["cut_off"]:
         return [instance["node"]]
@@ -194,19 +180,26 @@ def _of_nodes(known: Known, level: str) -> Iterator[Row]:
     ill = [
         each
         for each in known.nodes.values()
-        if each["problems"]
-        and each["problems"][0]["status"] == _STATUSES[level]
+        if each["status"] == STATUSES[level]
         and known.members.get(each["name"], {}).get("status") != "failed"
     ]
     if checks := [check for each in ill for check in each["problems"]]:
-        is_planned = all(each["type"] == "maintenance" for each in checks)
         yield _concern(
-            "maintenance" if is_planned else "nodes",
-            NOTE if is_planned else level,
+            "maintenance" if level == NOTE else "nodes",
+            level,
             names=[each["name"] for each in ill],
             node=ill[0]["name"],
             check=checks[0],
             checks=len(checks),
+        )
+
+
+def _of_service_maintenance(known: Known) -> Iterator[Row]:
+    instances = (it for each in _ill_services(known) for it in each["instances"].values())
+    if planned := [each for each in instances if each["status"] == STATUSES[NOTE]]:
+        names, first = [*dict.fromkeys(each["name"] for each in planned)], planned[0]
+        yield _concern(
+            "maintenance", NOTE, names=names, node=first["node"], check=first["problems"][0]
         )
 
 

@@ -17,8 +17,8 @@ export const finding = ({ level, text, at, line }) => [
 const ROWS = {
   finding,
   unread: error => [mark("unknown"), make("bdi", {}, `Findings cannot be read now: ${error}`)],
-  node: ({ name, problems }) => [
-    mark(problems[0].status),
+  node: ({ name, status, problems }) => [
+    mark(status),
     linkTo("members", name, bdi(name)),
     problems.map(each => make("p", {}, problem(each))),
   ],

@@ -160,7 +160,8 @@ export function showNow({ filter }) {
   write($("#app-list"), wanted.map(app))
   $("#apps-card").hidden = !wanted.length
   const [title, text] = headline(verdict, pool)
-  write($("#headline"), verdict.level && mark(LEVELS[verdict.level]), title)
+  const level = verdict.level ?? verdict.headline.level
+  write($("#headline"), level && mark(LEVELS[level]), title)
   write($("#because"), text)
   showFacts(all)
   showFindings(verdict)

@@ -6,7 +6,7 @@ the external node had written them itself.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, KeysView
 from urllib.parse import quote, unquote
 
 from gossip.catalog.records import CHECK, NODE, SERVICE
@@ -25,12 +25,12 @@ class ExternalRecords:
     """Translates changes of shared records into changes of per-node records."""
 
     def __init__(self) -> None:
-        self._node_by_key: dict[str, str] = {}  # the node of each key
+        self._keys: dict[str, set[str]] = {}  # by node
 
     @property
-    def nodes(self) -> set[str]:
+    def nodes(self) -> KeysView[str]:
         """The names of all nodes that have such records."""
-        return set(self._node_by_key.values())
+        return self._keys.keys()
 
     def read(self, change: Change) -> Iterator[tuple[str, RecordChanged | RecordDeleted]]:
         """Yields each change with its prefix. Skips all but `NODE`, `SERVICE` and `CHECK`."""
@@ -40,19 +40,22 @@ class ExternalRecords:
             case RecordDeleted(_, key):
                 yield from self._deleted(key)
             case RecordsSnapshot(records):
-                for key in self._node_by_key.keys() - {record.key for record in records}:
+                for key in set().union(*self._keys.values()) - {each.key for each in records}:
                     yield from self._deleted(key)
                 for record in records:
                     yield from self._changed(record)
 
     def _changed(self, record: Record) -> Iterator[tuple[str, RecordChanged]]:
         for node, prefix, id in _parse_key(record.key):
-            self._node_by_key[record.key] = node
+            self._keys.setdefault(node, set()).add(record.key)
             yield prefix, RecordChanged(Record(node, prefix + id, record.value))
 
     def _deleted(self, key: str) -> Iterator[tuple[str, RecordDeleted]]:
-        self._node_by_key.pop(key, None)
         for node, prefix, id in _parse_key(key):
+            keys = self._keys.get(node, set())
+            keys.discard(key)
+            if not keys:
+                self._keys.pop(node, None)
             yield prefix, RecordDeleted(node, prefix + id)
 
 

@@ -13,6 +13,7 @@ from gossip.catalog import (
     of_node,
     of_service,
 )
+from gossip.catalog.external_nodes import ExternalRecords, external_key
 from gossip.catalog.records import CHECK, SERVICE, write_service
 from gossip.records import Record, RecordChanged, RecordDeleted, RecordsSnapshot
 
@@ -142,3 +143,40 @@ def test_the_list_of_services_gets_a_new_index_when_a_check_shows_or_hides_an_in
         listed, index = found.services(), found.index_of(SERVICES)
         found.learn(CHECK, change)
         assert (found.services() != listed, found.index_of(SERVICES) > index) == (moves, moves)
+
+
+def test_a_node_is_troubled_while_it_or_one_of_its_checks_does_not_pass() -> None:
+    found = catalog("a", "b", "c", "d")
+
+    def troubled() -> list[str]:
+        return [host.name for host in found.troubled_hosts()]
+
+    for owner in "a", "b", "unknown":
+        found.learn(CHECK, check(owner, "disk", Health.WARNING))
+    for name in "cd":
+        found.learn_members(gossip.MemberUpdated(member(name, status=gossip.Status.FAILED)))
+    assert troubled() == ["a", "b", "c", "d"]
+    found.learn(CHECK, check("a", "disk", Health.PASSING))
+    found.learn(CHECK, RecordDeleted("b", CHECK + "disk"))
+    found.forget("unknown")
+    found.learn_members(gossip.MemberJoined(member("c")))
+    found.learn_members(gossip.MemberLeft(member("d")))
+    assert (troubled(), found._not_passing) == ([], set())
+
+
+def test_a_caller_cannot_change_the_list_of_services_for_the_next() -> None:
+    found = catalog("a")
+    found.learn(SERVICE, service("a", "web", tags=("v1",)))
+    found.services()["web"].clear()
+    assert found.services() == {"web": ["v1"]}
+
+
+def test_the_names_of_the_external_nodes_are_known_without_a_look_at_their_records() -> None:
+    external = ExternalRecords()
+    names = external.nodes
+    keys = [external_key("x", prefix, "db") for prefix in (SERVICE, CHECK)]
+    [*external.read(RecordsSnapshot(tuple(Record("", key, b"") for key in keys), 1))]
+    [*external.read(RecordDeleted("", keys[0]))]
+    assert [*names] == ["x"]
+    assert [*external.read(RecordsSnapshot((), 2))] == [(CHECK, RecordDeleted("x", CHECK + "db"))]
+    assert [*names] == []

@@ -34,6 +34,37 @@ def test_a_reverse_lookup_parses_and_builds_only_what_matches(form):
     assert called.count("_address") <= 2
 
 
+@pytest.mark.parametrize("form", ["127.1.0.{}", "fd00::{}"])
+def test_only_the_first_reverse_lookup_reads_all_addresses(form):
+    nodes = {f"n{number}": form.format(100 + number) for number in range(100)}
+    pool = Pool(
+        {f"s{number}": [Instance("n0", form.format(number))] for number in range(99)}, nodes
+    )
+    assert names_at(pool, form.format(107)) == ["n7.node"]
+    pool.register("new", [Instance("n0", form.format(99))])
+    with python_calls() as called:
+        assert names_at(pool, form.format(99)) == ["new.service"]
+    assert called.count("address_key") < 10
+    assert "Catalog.hosts" not in called
+
+
+def test_the_reverse_index_follows_nodes_and_keeps_nothing_of_those_that_are_gone():
+    pool = Pool(nodes={})
+    index = pool.catalog.reverse_index()
+    for name, host in ("a.Rack1.eu", "127.0.0.1"), ("b.eu", "127.0.0.2"), ("b.eu", "127.0.0.1"):
+        pool.catalog.put_member(gossip.Member(name, gossip.Address(host, 7946)))
+    pool.register("web", [Instance("b.eu", "127.1.0.1")])
+    pool.register("web", [Instance("b.eu", "127.1.0.2")])
+    assert (index.hosts_at("127.0.0.1"), index.hosts_at("127.0.0.2")) == (
+        ["a.Rack1.eu", "b.eu"],
+        [],
+    )
+    assert [*filter(index.is_parent, ["eu", "rack1.eu", "rack1", "b.eu"])] == ["eu", "rack1.eu"]
+    pool.catalog.forget("b.eu")
+    pool.catalog.learn_members(gossip.MembersSnapshot(()))
+    assert not any(vars(index).values())
+
+
 @pytest.mark.parametrize(
     ("registered", "asked", "is_found"),
     [

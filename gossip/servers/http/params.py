@@ -32,6 +32,9 @@ ERRORS_MAX = 20
 """Maximum number of validation errors listed in a response."""
 TEXT_MAX = 500
 
+_wait_seconds = lru_cache(16)(duration)
+"""Nearly all blocking queries name one of a few wait times."""
+
 
 class HTTPError(Exception):
     """An error response, with its HTTP status and message."""
@@ -66,7 +69,7 @@ def blocking_params(query: Mapping[str, str]) -> tuple[int, float]:
     if not (text.isascii() and text.isdigit() and len(text) <= 20):
         raise HTTPError(400, "Invalid index: give the number from X-Consul-Index")
     try:
-        seconds = duration(time) if time else WAIT
+        seconds = _wait_seconds(time) if time else WAIT
     except ValueError:
         raise HTTPError(400, "Invalid wait time: write it like 30s or 5m") from None
     return int(text), min(seconds if seconds > 0 else WAIT, WAIT_MAX)

@@ -1,0 +1,134 @@
+"""A small answer costs the same at a large agent, in calls. `bench/routes` has the times."""
+
+from __future__ import annotations
+
+import os
+import socket
+from types import SimpleNamespace
+
+import pytest
+
+from gossip._io.socket_owner import SocketOwner
+from gossip.catalog import TTL
+from gossip.catalog.kv import KEY, encode_entry
+from gossip.servers.http import auth
+from tests.support.call_counts import python_calls
+from tests.support.http_client import ask, server
+from tests.support.waiting import until
+
+from .raw_requests import get
+
+pytestmark = pytest.mark.sockets
+
+NODES = 10
+
+
+async def register(served, node, status="passing", **service):
+    check = {"Name": "up", "ServiceID": node, "Status": status}
+    body = {"Node": node, "Address": "127.0.0.9", "Service": {"Service": node, **service}}
+    assert (await ask(served.address, "catalog/register", body | {"Check": check})).json
+
+
+async def fill(served):
+    for number in range(NODES):
+        await register(served, f"n{number}")
+
+
+async def counted(served, path):
+    """The answer, and the calls that it took."""
+    with python_calls() as called:
+        reply = await ask(served.address, path)
+    return reply.json, called
+
+
+async def test_the_list_of_services_looks_again_only_at_one_that_has_changed():
+    async with server("a") as a:
+        await fill(a)
+        await ask(a.address, "catalog/services")
+        await register(a, "n7", Tags=["new"])
+        await ask(a.address, "catalog/deregister", {"Node": "n8"})
+        found, called = await counted(a, "catalog/services")
+        assert (len(found), found["n7"], "n8" in found) == (NODES - 1, ["new"], False)
+        assert called.count("tags_by_name") == 1
+
+
+async def test_the_list_of_all_checks_encodes_only_the_nodes_that_have_changed():
+    async with server("a") as a:
+        await fill(a)
+        await ask(a.address, "catalog/register", {"Node": "bare", "Address": "127.0.0.9"})
+        await ask(a.address, "health/state/any")
+        await register(a, "n7", "warning")
+        await ask(a.address, "catalog/deregister", {"Node": "n8"})
+        found, called = await counted(a, "health/state/any")
+        assert called.count("_checks_on") <= 2  # a generator: its start, and its one check
+        assert found == (await ask(a.address, "health/state/any?filter=Node!=x")).json
+        assert [each["Node"] for each in found if each["Status"] == "warning"] == ["n7"]
+        assert "n8" not in a.api._context.node_checks
+
+
+async def test_the_list_of_critical_checks_reads_only_the_nodes_that_have_one():
+    async with server("a") as a:
+        await fill(a)
+        await register(a, "n7", "critical")
+        found, called = await counted(a, "health/state/critical")
+        assert [each["Node"] for each in found] == ["n7"]
+        assert called.count("_checks_on") == 2
+
+
+async def test_the_list_of_coordinates_skips_the_external_nodes():
+    async with server("a") as a:
+        await fill(a)
+        found, called = await counted(a, "coordinate/nodes")
+        assert [each["Node"] for each in found] == ["a"]
+        assert called.count("_coordinate") == 1
+
+
+async def test_the_health_of_a_local_service_reads_only_its_checks_and_the_nodes(monkeypatch):
+    async with server("a") as a:
+        for name in "db", "web":
+            await a.services.register(name, check=TTL(3600))
+        await a.services.add_check(TTL(3600, id="disk"))
+        monkeypatch.delattr(type(a.services), "own_checks")
+        found = (await ask(a.address, "agent/health/service/id/db")).json
+        assert [each["CheckID"] for each in found["Checks"]] == ["disk", "service:db"]
+
+
+async def test_a_list_of_folders_does_no_work_for_each_key_of_a_large_one():
+    keys = [*(f"large/{number}" for number in range(1100)), "large0", "z/1", "z/2"]
+    async with server("a") as a:
+        for key in keys:
+            a.services.node.state.shared[KEY + key] = encode_entry(b"")
+        found, called = await counted(a, "kv/?keys&separator=/")
+        assert found == ["large/", "large0", "z/"]
+        assert called.count("up_to_separator.<locals>.<genexpr>") < len(keys) / 2
+        assert (await ask(a.address, "kv/?keys")).json == sorted(keys)
+
+
+async def test_a_command_reads_its_signature_and_the_members_once(monkeypatch):
+    async with server("a") as a:
+        await ask(a.address, "gossip/kv-get?key=a")
+        monkeypatch.delattr("gossip._admin.commands.signature")
+        found, called = await counted(a, "gossip/kv-get?key=b")
+        assert (found, called.count("uses_raft")) == ([], 0)
+
+
+async def test_a_new_watcher_repeats_no_work():
+    async with server("a") as a:
+        await ask(a.address, "kv/a", b"1")
+        index = (await ask(a.address, "kv/a?wait=9m")).index
+        with socket.create_connection(a.address) as watcher, python_calls() as called:
+            watcher.sendall(get(a.address, f"kv/a?index={index}&wait=9m"))
+            await until(lambda: a.api._waits)
+        counts = [called.count(name) for name in ("files_max", "require_no_raft", "duration")]
+        assert counts == [1, 1, 0]
+
+
+@pytest.mark.parametrize(("is_own_user", "searches"), [(True, 1), (False, 0)])
+def test_only_a_socket_of_the_agents_user_is_searched_among_its_own(
+    monkeypatch, is_own_user, searches
+):
+    user, searched = os.geteuid() + (not is_own_user), []
+    monkeypatch.setattr(auth, "find_socket_owner", lambda _: SocketOwner(user, 7))
+    monkeypatch.setattr(auth, "is_this_process", searched.append)
+    request = SimpleNamespace(transport=SimpleNamespace(get_extra_info=str))
+    assert (auth._peer_uid(request), len(searched)) == (user, searches)

@@ -29,6 +29,7 @@ FOR_USERS = (
     *("serial_call", "slowest_field", "cache_hit", "limit_busy", "limit_new"),
     *("echo_1kb_tls_*", "echo_100kb_tls_*", "echo_1mb_bytes_tls_grpc"),
     *("routing_httpx", "routing_aiohttp", "routing_requests"),
+    *("flask_request", "worker_start", "worker_start_key"),
 )
 """Patterns of the figures in docs/performance.md."""
 FOR_CONTRIBUTORS = (

@@ -53,8 +53,8 @@ def _check_skipped(owners, member):
     assert member.is_at_rest(owners.phase), "a refresh skipped a change"
     if not owners._state.takes_part:
         return
-    has_released = member.term.synced or (
-        member.term.released and not owners._state.syncs.replace_releases
+    has_released = member.received.synced or (
+        member.received.released and not owners._state.syncs.replace_releases
     )
     is_awaited = bool(member.epoch and not has_released)
     assert is_awaited == (member in owners.members.unreleased), "a refresh skipped a release"

@@ -234,7 +234,7 @@ def _usable_keys(name, handover):
     owners, mover, group = handover.ownership, handover._mover, handover.groups["bump"]
     if owners._outdated:
         return
-    answers = tuple(frozenset(each.term.answers) for each in owners.members.known.values())
+    answers = tuple(frozenset(each.received.answers) for each in owners.members.known.values())
     for key in _released_keys(name, owners.waits, answers):
         if not mover._batch_with(group, key.encode()):
             yield key

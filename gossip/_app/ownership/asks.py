@@ -55,17 +55,17 @@ class Asks:
         if not released:
             await asyncio.sleep(self._pause_after_refusal(member))
         elif (term, phase) == (self._term(), member.role.phase):
-            if len(member.term.answers) >= limits.ANSWERS_MAX:
-                member.term.answers.clear()
-            member.term.answers.add((name, key))
-            member.term.refuses_since = None
+            if len(member.received.answers) >= limits.ANSWERS_MAX:
+                member.received.answers.clear()
+            member.received.answers.add((name, key))
+            member.received.refuses_since = None
         self._asking.remove((member, name, key))
         self._app.notify()
 
     def _pause_after_refusal(self, member: Member) -> float:
         now = self._app.loop.time()
-        member.term.refuses_since = member.term.refuses_since or now
-        return retry_pause(limits.REFUSED_SECONDS, now - member.term.refuses_since)
+        member.received.refuses_since = member.received.refuses_since or now
+        return retry_pause(limits.REFUSED_SECONDS, now - member.received.refuses_since)
 
     async def _on_ask(self, peer: Peer, term: int, name: str, key: bytes) -> bool:
         if self._answering >= limits.CALLS_MAX:

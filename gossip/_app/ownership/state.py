@@ -11,7 +11,7 @@ of docs/internals/protocol/app.md, "Owners of keys".
     `set_phase`: the local role                     `settled`, `term`
     the time, strangers, unresponsive members       `vouch`, `suspects`: what the peers are told
 
-There is no clock, timer, task or message here; `Ownership` has those.
+The time is the argument `now`. Timers, tasks and messages are in `Ownership`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from typing import NamedTuple
 
 from gossip._app import limits
 from gossip._app.ownership import majority
-from gossip._app.ownership.members import Member, Members, Term, digest_of
+from gossip._app.ownership.members import Member, Members, Received, digest_of
 from gossip._app.ownership.status import Status
 from gossip._app.ownership.syncs import Syncs
 from gossip._app.ownership.view import Groups, Phase, Role, View
@@ -56,7 +56,9 @@ class OwnerState:
         group_of: the group of each name that it serves, or is about to announce.
         added: the names that it has announced since it was last settled.
         started: whether it has met its pool and so may settle, or has begun to drain.
-        settled: whether all members have released to it in this term.
+        term: a random number that names its present request for releases. The first is drawn here,
+            and each later one by `begin_term`.
+        settled: whether all members have released to it in this term. A client never settles.
         suspects: its votes against unresponsive members; see `majority.suspects`.
         former_views: the `active_id` of its latest views.
     """
@@ -107,13 +109,16 @@ class OwnerState:
         self._leaves = True
         self._pass_on_at = 0.0
 
+    def close(self) -> None:
+        self.settled = False
+
     def begin_term(self, now: float) -> None:
         """Voids all releases and vouches, so that this member owns nothing until new ones come."""
         self.term = self._new_term()
         self.vouches = Vouches()
         self.settled = False
         for member in self._members.known.values():
-            member.term = Term()
+            member.received = Received()
             if self._accepts_any_key:
                 # Its state may go to a member that has released to the new term already.
                 member.done = False
@@ -129,15 +134,15 @@ class OwnerState:
         """
         member.session.status = status
         # A new session begins with `seen` 0, and calls may follow that status at once.
-        if status.seen != self.term and not (status.epoch and member.term.own_epoch):
+        if status.seen != self.term and not (status.epoch and member.received.own_epoch):
             return False
-        epoch_before = member.term.own_epoch
-        member.term.own_epoch = status.epoch
+        epoch_before = member.received.own_epoch
+        member.received.own_epoch = status.epoch
         if epoch_before not in (0, status.epoch):
             self.begin_term(now)
             return True
         if status.released and status.seen == self.term:
-            member.term.released = phase
+            member.received.released = phase
             member.done = phase == "draining"
         return False
 
@@ -227,10 +232,10 @@ class OwnerState:
                 members.unreleased[member] = None
                 continue
             members.unreleased.pop(member, None)
-            if member.term.answers and not self._is_unreleased_leaver(member):
-                member.term.answers.clear()
+            if member.received.answers and not self._is_unreleased_leaver(member):
+                member.received.answers.clear()
         for member in members.lost:
-            member.term.answers.clear()
+            member.received.answers.clear()
 
     def _may_settle(self, strangers: list[str]) -> bool:
         """Rule 4 (Vouch): this member is settled once all members have released to it."""
@@ -274,7 +279,7 @@ class OwnerState:
 
     def _pending(self, dirty: list[Member]) -> list[Member]:
         if not self.settled:
-            lost = (each for each in self._members.lost if not each.term.released)
+            lost = (each for each in self._members.lost if not each.received.released)
             return [*self._unreleased(), *lost]
         # The other side of a partition has owned all keys.
         return [each for each in self._unreleased() if each.returned] if _has_healed(dirty) else []
@@ -290,7 +295,10 @@ class OwnerState:
 
     def _released_in(self, member: Member) -> tuple[Phase | None, Phase | None]:
         """The member's phases at its last sync, and at its last release if that counts."""
-        return member.term.synced, None if self.syncs.replace_releases else member.term.released
+        return (
+            member.received.synced,
+            None if self.syncs.replace_releases else member.received.released,
+        )
 
     def _is_unreleased_leaver(self, member: Member) -> bool:
         return member.role.phase == "draining" and "draining" not in self._released_in(member)
@@ -332,7 +340,7 @@ class OwnerState:
             is_sure = bool(self.vouches.direct) and not self.holds_back_vouches(now)
         if self.role.phase != "active" or self.syncs.are_needed or not is_sure:
             return b""
-        if any(not each.term.released for each in self.waits.holders):
+        if any(not each.received.released for each in self.waits.holders):
             return b""  # a sync does not wait for held keys, and a vouch would cover them
         groups = digest_of(self.role.groups)
         return self.vouches.encode(self.term, self._name, groups, self._present_vouchers())

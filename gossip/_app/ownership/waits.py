@@ -54,7 +54,7 @@ class Waits:
             return (with_vouchers or of_members).get(groups, 0), weight(member, key)
 
         def highest(members: list[Member]) -> tuple[tuple[int, int], str]:
-            unanswered = (each for each in members if (name, key) not in each.term.answers)
+            unanswered = (each for each in members if (name, key) not in each.received.answers)
             ranks = ((rank(each.name, each.role.groups), each.name) for each in unanswered)
             return max(ranks, default=((0, 0), ""))
 
@@ -72,7 +72,9 @@ class Waits:
     def unanswered(self, name: str, key: bytes) -> str | None:
         """Returns a member that has not released this key yet, either singly or with all its keys.
         Returns None if there is no such member."""
-        return next((it.name for it in self.pending if (name, key) not in it.term.answers), None)
+        return next(
+            (it.name for it in self.pending if (name, key) not in it.received.answers), None
+        )
 
     def _tiers_of(self, name: str) -> tuple[Tiers | None, Tiers | None]:
         if name not in self._tiers:

@@ -89,8 +89,8 @@ cdef bint on_heartbeat_request(swim_t* s, const addr_t* to, const ping_t* ping) 
     return s.settings.silence_timeout_ns != 0
 
 
-cdef bint on_urgent_relay(swim_t* s, waiter_t* waiter, const member_t* target,
-                          uint16_t within) noexcept nogil:
+cdef bint on_inquiry_relay(swim_t* s, waiter_t* waiter, const member_t* target,
+                           uint16_t within) noexcept nogil:
     """A member requests an indirect ping within `within` ms. Returns whether it was started."""
     if s.settings.silence_timeout_ns:
         relay_ping_begin(s, waiter, target, within)
@@ -184,7 +184,7 @@ cdef bint on_timer(swim_t* s, const timer_t* timer) noexcept nogil:
     elif timer.kind == TIMER_INQUIRY:
         inquiry_step(s, <uint32_t>timer.ref, timer.deadline)
         sweep_inquire(s)
-    elif timer.kind == TIMER_HELP:
+    elif timer.kind == TIMER_INQUIRY_RELAY:
         relay_ping_step(s, <uint32_t>timer.ref, timer.deadline)
     elif timer.kind == TIMER_BURST:
         s.silence.news_timer = -1

@@ -1,5 +1,6 @@
 # ping_handlers.pxi: this node's part in the probes of others. It answers their pings, and pings a
-# target on their behalf. probe.pxi forwards the target's ack, or sends a nack.
+# target on their behalf. probe.pxi forwards the target's ack. A nack comes from probe.pxi at the
+# timeout, from silence/inquiry_relay.pxi in an inquiry, or from crashes/refusals.pxi at a refusal.
 
 cdef member_t* named_member(swim_t* s, slice_t name, slice_t addr, uint16_t port) noexcept nogil:
     """The member of that name, if that is its address; else NULL."""
@@ -110,7 +111,7 @@ cdef void handle_indirect_ping(swim_t* s, const indirect_ping_t* ping) noexcept 
     if addr_from(ping.target, port, &target):
         target = addr_unmapped(&target)
         waiter.target = target
-        if not (ping.within and member and known and on_urgent_relay(s, waiter, row, ping.within)):
+        if not (ping.within and member and known and on_inquiry_relay(s, waiter, row, ping.within)):
             send_ping(s, &target, waiter.sequence, ping.node, member)
             if ping.dial and member and known and may_dial_for_others(s):
                 ping_by_stream(s, <identity_t*>row.identity, waiter.sequence,

@@ -4,7 +4,7 @@
 # the member stays in the pool, and its first response ends the silence. Failure is the late and
 # hard verdict. It follows memberlist's rules, and only a sweep makes a silent member suspect.
 #
-#   a late heartbeat (heartbeats.pxi) -> confirm.pxi, with relay_ping.pxi
+#   a late heartbeat (heartbeats.pxi) -> confirm.pxi, with inquiry_relay.pxi
 #   -> verdicts.pxi -> announce.pxi
 
 # A member from which this node expects heartbeats.

@@ -1,4 +1,4 @@
-# ack_handlers.pxi: expected acks outside the probe: for relayed pings, the user's pings, and path
+# waiters.pxi: expected acks outside the probe: for relayed pings, the user's pings, and path
 # MTU tests. Each has a slot, chosen by its sequence number.
 
 cdef waiter_t* waiter_find(swim_t* s, uint32_t sequence) noexcept nogil:

@@ -1,5 +1,5 @@
-# relay_ping.pxi: indirect pings for another node's inquiry. Unlike the helper of a probe, this node
-# tries three times, and sends its nack at the deadline that the requester set.
+# inquiry_relay.pxi: indirect pings for another node's inquiry. Unlike the helper of a probe, this
+# node tries three times, and sends its nack at the deadline that the requester set.
 
 cdef enum:
     RELAY_PINGS = 3
@@ -8,7 +8,7 @@ cdef enum:
 cdef void relay_ping_send(swim_t* s, waiter_t* waiter) noexcept nogil:
     send_bare_ping(s, row_at(s, waiter.row), waiter.sequence, WANTS_ACK)
     waiter.tries += 1
-    waiter.timer = timers_arm(&s.timers, TIMER_HELP, waiter.sequence,
+    waiter.timer = timers_arm(&s.timers, TIMER_INQUIRY_RELAY, waiter.sequence,
                               s.now_ns + waiter.within_ns // RELAY_PINGS)
     if waiter.timer < 0:
         waiter_end(s, waiter)

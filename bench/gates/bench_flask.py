@@ -20,11 +20,11 @@ from http.client import HTTPConnection
 from statistics import median
 from typing import Any
 
-import flask  # noqa: F401 (the workers need it)
-import gunicorn  # noqa: F401 (likewise)
+import gunicorn  # noqa: F401 (it runs the workers)
 import redis
 
 from bench.gates.bench_store import cpu_ns_with_children
+from bench.peers import flask_views
 from bench.reports.topic_times import redis_server
 from bench.support import lab
 from bench.support.figures import Figures
@@ -45,7 +45,7 @@ def server(factory: str) -> Iterator[tuple[int, int]]:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         options = f"--workers={WORKERS} --threads={THREADS} --bind=fd://{listener.fileno()}"
         command = [sys.executable, "-P", "-m", "gunicorn", *options.split()]
-        command += "--config=python:bench.peers.flask_views", f"bench.peers.flask_views:{factory}"
+        command += f"--config=python:{flask_views.__name__}", f"{flask_views.__name__}:{factory}"
         with subprocess.Popen(
             command, env=environment, pass_fds=[listener.fileno()], stdout=subprocess.PIPE
         ) as master:

@@ -90,10 +90,27 @@ async def apps(context: AdminContext, counters: Counters) -> list[dict[str, Any]
             function["recent"] = rates.get((app["name"], function["name"]))
         for store in app["stores"]:
             store["fails"] = bool(store.pop("error"))
-        for worker in app["workers"]:
-            worker["name"] = to_jsonable(worker["name"])
-            worker.pop("unconnected", None)  # grows with the square of the workers in a partition
+        app["live_workers"] = sum(it["status"] not in ("failed", "client") for it in app["workers"])
+        app["workers"] = _worker_rows(app)
     return sorted(found, key=_worst_first)
+
+
+def _worker_rows(app: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Those with findings first. A row has a chip for each code that its status does not say."""
+    findings: dict[str, dict[str, Any]] = {}
+    for finding in app["findings"]:
+        chip = {field: finding[field] for field in ("level", "code", "text")}
+        for name in finding.get("workers", ()):
+            findings.setdefault(name, {}).setdefault(finding["code"], chip)
+    rows = sorted(
+        app["workers"], key=lambda it: (it["name"] not in findings, it["status"] == "serving")
+    )
+    for row in rows:
+        chips = findings.get(row["name"], {}).values()
+        row["chips"] = [it for it in chips if it["code"] not in (row["status"], "members")]
+        row["name"] = to_jsonable(row["name"])
+        row.pop("unconnected", None)  # grows with the square of the workers in a partition
+    return rows
 
 
 def _worst_first(app: Mapping[str, Any]) -> tuple[int, str]:

@@ -13,8 +13,9 @@ from gossip._admin.workers import Worker, runs_app, served_digests
 from gossip._runtime.remote import remote_probe
 from gossip.catalog import TTL, Check, Health
 from gossip.catalog.records import CHECK, write_check
-from gossip.servers.http import ui_data
+from gossip.servers.http import ui_data, ui_reports
 from gossip.servers.http.ui_feed import UIFeed
+from gossip.servers.http.ui_readings import Reading
 from gossip.servers.http.ui_state import UIState
 from gossip.servers.http.ui_verdict import NEWS_SECONDS, Known, verdict
 from tests.support.catalog_nodes import node, services
@@ -278,6 +279,21 @@ def test_maintenance_is_the_headline_only_if_nothing_is_wrong(members, apps, fir
     assert found["headline"]["kind"] == first
 
 
+@pytest.mark.slow
+async def test_the_doctor_looks_again_soon_when_a_failed_member_is_back():
+    async with server("a", **QUICK) as a, node("b", own := a.services.node, **QUICK) as b:
+        bind, reading = str(b.address), Reading(a.page._admin, "")
+        await own.wait_for(2)
+        await b.close()
+        await until(lambda: own.member("b").status == "failed")
+        doctor = ui_reports.REPORTS["doctor"]
+        await doctor.read(reading)
+        assert doctor.pause(reading) == ui_reports.DOCTOR_SECONDS
+        async with node("b", own, bind=bind, **QUICK):
+            await own.wait_for(2)
+            assert doctor.pause(reading) == ui_reports.LOSS_SECONDS
+
+
 async def test_an_external_service_is_news_at_an_agent_without_peers():
     async with server("a") as a:
         body = {"Node": "db", "Address": "127.0.0.9", "Service": {"Service": "sql"}}
@@ -304,6 +320,7 @@ async def test_a_client_does_not_replace_the_failed_workers_of_its_app(monkeypat
             await until(lambda: sum(map(runs_app, own.alive())) == 2)
             [view] = await app_view.apps(a.page._admin, {})
     assert [each["name"] for each in view["workers"]] == ["client", "next"]
+    assert view["live_workers"] == 1
 
 
 @pytest.mark.slow

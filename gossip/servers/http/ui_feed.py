@@ -289,13 +289,22 @@ def _instance_key(instance: Instance) -> str:
 
 
 def _service(instances: Mapping[str, Row]) -> Row:
-    """A service has the status of its worst instance. Those that only warn are `up`."""
+    """A service has the status of its worst instance. Those that only warn are `up`.
+
+    The worst instances come first. The page sorts services by `rank`: by the share of instances
+    that are up, so 1 of 3 precedes 29 of 30; then by status. Maintenance alone is no loss.
+    """
+    order = [*STATUSES.values()]
     statuses = Counter(each["status"] for each in instances.values())
+    status = min(statuses, key=order.index)
+    up = statuses["passing"] + statuses["warning"]
+    rows = sorted(instances.items(), key=lambda it: (order.index(it[1]["status"]), it[0]))
     return {
         "name": next(iter(instances.values()))["name"],
-        "status": next(each for each in STATUSES.values() if statuses[each]),
-        "up": statuses["passing"] + statuses["warning"],
-        "instances": instances,
+        "status": status,
+        "up": up,
+        "rank": [1 if status == "maintenance" else up / len(instances), order.index(status)],
+        "instances": dict(rows),
     }
 
 

@@ -24,7 +24,7 @@ DOCTOR_SECONDS, LARGE_DOCTOR_SECONDS, SMALL_POOL = 10.0, 60.0, 16
 `LARGE_DOCTOR_SECONDS`, unless they have changed."""
 
 LOSS_SECONDS = 2.0
-"""A small pool that has lost a member is examined again after this time."""
+"""A small pool is examined again after this time if a member is lost, or a failed one is back."""
 
 APPS_SECONDS, WORKERS_PER_SECOND = 2.0, 50
 """The workers are asked every `APPS_SECONDS`, or less often if there are too many for that rate."""
@@ -54,7 +54,9 @@ def _live_names(reading: Reading) -> set[str]:
 
 
 async def _doctor(reading: Reading) -> Any:
+    members = reading.admin.node.members()
     reading.memory["members"] = _live_names(reading)
+    reading.memory["failed"] = {each.name for each in members if each.status == "failed"}
     return await app_view.checkup(reading.admin)
 
 
@@ -63,7 +65,8 @@ def _doctor_pause(reading: Reading) -> float:
     live = _live_names(reading)
     if len(before) > SMALL_POOL:
         return LARGE_DOCTOR_SECONDS if before == live else DOCTOR_SECONDS
-    return DOCTOR_SECONDS if live.issuperset(before) else min(DOCTOR_SECONDS, LOSS_SECONDS)
+    is_steady = live.issuperset(before) and live.isdisjoint(reading.memory.get("failed", ()))
+    return DOCTOR_SECONDS if is_steady else min(DOCTOR_SECONDS, LOSS_SECONDS)
 
 
 async def _refused(reading: Reading) -> bool:
@@ -81,7 +84,7 @@ def _unescaped(shown: str, names: Iterable[str]) -> str:
 
 
 async def _why(reading: Reading) -> Any:
-    """The argument is a member's status, a blank, and its name."""
+    """The argument is a member's status with its time, a blank, and its name."""
     _, _, shown = reading.argument.partition(" ")
     name = _unescaped(shown, (member.name for member in reading.admin.node.members()))
     why = await commands.why(reading.admin, name)

@@ -139,9 +139,9 @@ def _share(app: Row) -> Row:
 
 
 def _ill_services(known: Known) -> list[Row]:
-    """The smallest share of working instances first."""
+    """In the order of the page's list."""
     ill = [each for each in known.services.values() if each["status"] != STATUSES[None]]
-    return sorted(ill, key=lambda each: (each["up"] / len(each["instances"]), each["name"]))
+    return sorted(ill, key=lambda each: (each["rank"], each["name"]))
 
 
 def _of_services(known: Known, level: str) -> Iterator[Row]:

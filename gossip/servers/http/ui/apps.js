@@ -111,7 +111,7 @@ function app(one, { filter, redraw }) {
 
 const sum = (rows, of) => rows.reduce((total, each) => total + (of(each) ?? 0), 0)
 
-function lead({ name, level, workers, functions }) {
+function lead({ name, level, workers, live_workers, functions }) {
   const running = workers.filter(each => each.status !== "failed")
   const silent = running.filter(each => each.release === null).map(each => each.name)
   const machines = new Set(running.map(each => each.address.replace(/:\d+$/, ""))).size
@@ -128,7 +128,7 @@ function lead({ name, level, workers, functions }) {
       make(
         "p",
         {},
-        `${count(running.length, "worker")} on ${count(machines, "machine")}.`,
+        `${count(live_workers, "worker")} on ${count(machines, "machine")}.`,
         silent.length > 0 && ` The numbers leave out ${list(silent)}, without a report.`,
       ),
     ),
@@ -192,14 +192,8 @@ function workers(one, rows, samples, cut) {
   const most = Math.max(...one.workers.map(each => each.entries ?? 0))
   const shares = bands(samples)
   const colors = new Map(shares.flatMap(each => each.members.map(name => [name, each.color])))
-  const findingsAt = ({ name }) => one.findings.filter(each => each.workers?.includes(name))
-  const rank = row => (findingsAt(row).length ? 0 : row.status === "serving" ? 2 : 1)
-  const [shown, more] = cut("worker", rows.toSorted((a, b) => rank(a) - rank(b)), WORKERS)
-  const codes = row =>
-    findingsAt(row)
-      .filter(each => each.code !== row.status && each.code !== "members")
-      .filter((each, at, all) => all.findIndex(it => it.code === each.code) === at)
-      .map(({ level, code, text }) => make("code", { class: LEVELS[level], title: text }, code))
+  const [shown, more] = cut("worker", rows, WORKERS)
+  const chip = ({ level, code, text }) => make("code", { class: LEVELS[level], title: text }, code)
   const share = row =>
     total > 0 &&
     row.entries != null &&
@@ -211,7 +205,7 @@ function workers(one, rows, samples, cut) {
     )
   const columns = {
     Worker: row => linkTo("members", row.name, bdi(row.name)),
-    Status: row => [mark(STATUSES[row.status] ?? "critical"), row.status, codes(row)],
+    Status: row => [mark(STATUSES[row.status] ?? "critical"), row.status, row.chips.map(chip)],
     Machine: row => bdi(row.host ?? row.address),
     PID: row => row.pid && `${row.pid}`,
     Release: row => row.release && bdi(row.release),

@@ -5,18 +5,7 @@ import { $, Rows, facts, linkTo, make, mark, spoken, write } from "./dom.js"
 import { headline } from "./headline.js"
 import { pool, read } from "./live.js"
 import { ago, date } from "./times.js"
-import {
-  LEVELS,
-  bdi,
-  count,
-  digits,
-  item,
-  joining,
-  present,
-  reasons,
-  summary,
-  worseFirst,
-} from "./words.js"
+import { LEVELS, bdi, count, digits, item, joining, present, reasons } from "./words.js"
 
 const CELLS = 20 // maximum number of instances drawn individually
 const FAILING = 2 // failing instances listed in an automatically expanded service
@@ -114,15 +103,10 @@ const news = new Rows(
 
 /** The services to display, with the reasons for their failures. */
 function summaries() {
+  const explained = each => ({ ...each, reasons: reasons(each, pool.members) })
   return [...pool.services]
-    .map(([name, row]) => {
-      const service = summary(name, row)
-      service.instances = service.instances.map(each =>
-        each.status === "passing" ? each : { ...each, reasons: reasons(each, pool.members) },
-      )
-      return service
-    })
-    .sort(worseFirst)
+    .map(([key, row]) => ({ ...row, key, instances: Object.values(row.instances).map(explained) }))
+    .sort((a, b) => a.rank[0] - b.rank[0] || a.rank[1] - b.rank[1] || (a.key < b.key ? -1 : 1))
 }
 
 /** An app looks like a service whose instances are its workers. */

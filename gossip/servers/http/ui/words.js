@@ -74,23 +74,6 @@ export function reasons({ node, cut_off: state, problems }, members) {
   return [{ text: `${bdi(node)} has failed. ${failure(members.get(node)?.why)}` }]
 }
 
-const ORDER = ["critical", "warning", "maintenance", "passing"]
-
-/** A service with its instances, the worst first. */
-export function summary(name, row) {
-  const instances = Object.values(row.instances)
-  const rank = instance => ORDER.indexOf(instance.status)
-  instances.sort((a, b) => rank(a) - rank(b) || (a.node < b.node ? -1 : 1))
-  return { ...row, key: name, instances }
-}
-
-/** Sorts by the share of working instances, so 1 of 3 precedes 29 of 30; then by warnings. */
-export function worseFirst(a, b) {
-  const share = each => (each.status === "maintenance" ? 1 : each.up / each.instances.length)
-  const rank = each => ORDER.indexOf(each.status)
-  return share(a) - share(b) || rank(a) - rank(b) || (a.key < b.key ? -1 : 1)
-}
-
 const isPlain = word => /^\w[\w.@:-]*$/.test(word)
 
 /** A text as one word of a shell. */

@@ -471,9 +471,8 @@ class LocalEntries:
     def warn(self, kind: str, text: str) -> int:
         """Logs a problem of this dict, more and more rarely. Returns how often it has occurred."""
         self._warning_counts[kind] += 1
-        if (
-            count := self._warning_counts[kind]
-        ).bit_count() == 1:  # the 1st, 2nd, 4th, 8th and so on
+        count = self._warning_counts[kind]
+        if count.bit_count() == 1:  # the 1st, 2nd, 4th, 8th and so on
             self._app.warn(text if count == 1 else f"{text} ({count} times so far)")
         return count
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 
@@ -84,6 +85,56 @@ async def test_a_task_that_ends_after_the_copy_moves_its_last_change(
     assert "entries" not in caplog.text
 
 
+@pytest.mark.parametrize("deleter", ["task", "thread"])
+@story_test()
+async def test_a_later_call_that_outlasts_the_stop_brings_back_no_deleted_entry(world, deleter):
+    def declare(app, worker):
+        worker.settings = {"drain_timeout": 20}
+        rooms = gossip.Entries[str, str]()
+        function = app.function(handover=rooms, timeout=60, serial=False)
+
+        @function
+        async def create(room: str) -> None:
+            rooms[room] = "open"
+
+        @function
+        async def close(room: str) -> None:
+            await asyncio.get_running_loop().run_in_executor(None, rooms.pop, room)
+            await asyncio.sleep(1)
+
+        @function
+        def wait(room: str) -> None:
+            time.sleep(40)
+
+        async def relay(room):
+            await asyncio.sleep(2)
+            del rooms[room]
+            try:
+                await asyncio.Event().wait()
+            finally:
+                await asyncio.sleep(60)
+
+        if deleter == "task" and worker.name == "w0":
+            app.task(keys=rooms, cancel_again=False)(relay)
+        vars(worker).update(locals(), rooms=rooms.local)
+
+    pool = Pool(world, declare)
+    [old] = await pool.add()
+    [client] = await pool.add(serve=False)
+    await on(client, client.create.at_owner("room"))
+    closing = on(client, client.close.at_owner("room")) if deleter == "thread" else asyncio.sleep(0)
+    await asyncio.sleep(0.5)
+    call = on(client, client.wait.at_owner("room"))
+    await closing
+    await asyncio.sleep(2)
+    assert old.rooms == {}
+    [new] = await pool.add()
+    await pool.stop(old)
+    with pytest.raises(gossip.RequestError):
+        await call
+    assert new.rooms == {}
+
+
 @story_test()
 async def test_a_copy_replaces_the_initial_entry_of_a_new_worker(world):
     pool, [old], _ = await start(world, 1, initial=ROOMS)
@@ -156,6 +207,16 @@ def chats(app, worker, *, has_tasks=False, clean_up=60, store="", item=str, drai
         lines = chats.pop(chat)
         time.sleep(seconds)
         chats[chat] = [*lines, "said"]
+
+    @function
+    async def rebuild_in_executor(chat: str, seconds: float) -> None:
+        loop = asyncio.get_running_loop()
+        await loop.run_in_executor(None, rebuild.__wrapped__, chat, seconds)
+
+    @function
+    def rebuild_in_own_thread(chat: str, seconds: float) -> None:
+        with ThreadPoolExecutor(1) as threads:
+            threads.submit(rebuild.__wrapped__, chat, seconds).result()
 
     @function
     async def summarize(chat: str, seconds: float) -> None:
@@ -245,6 +306,16 @@ async def test_a_call_that_has_time_or_a_store_is_not_cancelled(world, store, se
 @story_test()
 async def test_the_entry_of_a_call_that_outlasts_the_stop_is_copied(world, name):
     _, outcomes, entries = await stop_beside(world, name, 30)
+    assert (outcomes, entries) == ({gossip.RequestError}, [["said"]] * len(ROOMS))
+
+
+@pytest.mark.parametrize("name", ["rebuild_in_executor", "rebuild_in_own_thread"])
+@story_test()
+async def test_an_entry_that_a_thread_without_context_has_taken_out_outlasts_the_stop(world, name):
+    def call(function, seconds):
+        return [function.at_owner(room, seconds) for room in ROOMS[:4]]
+
+    _, outcomes, entries = await stop_beside(world, name, 30, call=call)
     assert (outcomes, entries) == ({gossip.RequestError}, [["said"]] * len(ROOMS))
 
 

@@ -1,6 +1,7 @@
 """In rare orders, too, a refusal loses no entry, and a total by `at_all` is right or fails."""
 
 import asyncio
+import time
 from collections import Counter
 from contextlib import suppress
 from functools import partial
@@ -156,6 +157,89 @@ async def test_a_call_whose_deletion_is_undone_fails_even_if_it_catches_the_refu
     with pytest.raises(gossip.RemoteError, match="'new'"):
         await on(worker, call)
     assert worker.views["k1"] == 1
+
+
+def deletes_in_a_thread(views):
+    """The thread lacks the call's context, so the guard cannot tell for which call it works."""
+
+    def delete(page, misuses):
+        del views[page]
+        if misuses:
+            with suppress(gossip.StateError):
+                len(views)
+
+    async def forget(page: str, seconds: float = 0, misuses: bool = False) -> None:
+        await asyncio.get_running_loop().run_in_executor(None, delete, page, misuses)
+        await asyncio.sleep(seconds)
+
+    async def misuse(page: str, after: float = 0) -> None:
+        await asyncio.sleep(after)
+        len(views)
+
+    return forget, misuse
+
+
+@with_and_without_store
+@once
+async def test_a_call_fails_if_its_thread_catches_the_refusal_that_undoes_a_deletion(world, store):
+    _, worker = await filled(world, store=store, more=deletes_in_a_thread)
+    other_key = on(worker, worker.count.at_owner("k2", 1, 1))
+    await asyncio.sleep(0.5)
+    with pytest.raises(gossip.RemoteError, match="cannot use all entries"):
+        await on(worker, worker.forget.at_owner("k1", 0, True))
+    assert worker.views["k1"] == 1
+    assert await other_key == 2
+
+
+@once
+async def test_a_call_fails_if_the_refusal_of_an_earlier_call_undoes_its_threads_deletion(world):
+    _, worker = await filled(world, more=deletes_in_a_thread)
+    earlier = on(worker, worker.misuse.at_owner("k1", 1))
+    await asyncio.sleep(0.5)
+    with pytest.raises(gossip.RemoteError, match="cannot use all entries"):
+        await on(worker, worker.forget.at_owner("k1", 1))
+    with pytest.raises(gossip.RemoteError):
+        await earlier
+    assert worker.views["k1"] == 1
+
+
+@pytest.mark.parametrize("after", [0, 1], ids=["during the call", "after the call"])
+@once
+async def test_a_refused_call_brings_back_no_entry_that_a_thread_deleted_before_it(world, after):
+    _, worker = await filled(world, more=deletes_in_a_thread)
+    deletion = on(worker, worker.forget.at_owner("k1", 1))
+    await asyncio.sleep(0.5)
+    with pytest.raises(gossip.RemoteError):
+        await on(worker, worker.misuse.at_owner("k1", after))
+    await deletion
+    assert "k1" not in worker.views
+
+
+@once
+async def test_a_threads_later_refusal_brings_back_no_entry_after_its_call_has_ended(world):
+    def more(views):
+        def delete_and_misuse(page):
+            del views[page]
+            time.sleep(2)
+            with pytest.raises(gossip.StateError):
+                len(views)
+
+        async def forget(page: str) -> None:
+            loop = asyncio.get_running_loop()
+            threads.append(loop.run_in_executor(None, delete_and_misuse, page))
+            await asyncio.sleep(1)
+
+        async def look(page: str) -> None:
+            await asyncio.sleep(5)
+
+        return forget, look
+
+    threads = []
+    _, worker = await filled(world, more=more)
+    deletion = on(worker, worker.forget.at_owner("k1"))
+    await asyncio.sleep(0.5)
+    await asyncio.gather(deletion, on(worker, worker.look.at_owner("k1")), *threads)
+    assert "k1" not in worker.views
 
 
 @once

@@ -42,9 +42,7 @@ class Copies:
         self._to_withdraw: defaultdict[str, list[bytes]] = defaultdict(list)
         self._sent: set[bytes] = set()  # the keys of which a peer may have a copy
         self._unchanged: set[bytes] = set()  # no call has ended since the entry was encoded
-        self._unencodable: set[bytes] = (
-            set()
-        )  # their entries could not be encoded since the last call
+        self._unencodable: set[bytes] = set()  # their encoding has failed since the last call
         self._owners = group.owners().names
         self.current: dict[bytes, str] = {}
 
@@ -152,8 +150,7 @@ class Copies:
             self._unchanged.add(key)
             # A call that still runs may have taken its entry out only for a while.
             is_in_call = key in group.executing
-            taken = group.taken.get(key) if is_in_call else None
-            encoded = group.entries.copy(key, None if taken is None else taken[:2])
+            encoded = group.entries.copy(key, group.taken_by_call(key))
             if not (encoded or group.entries.has_key(key) or is_in_call):
                 gone.append(key)
             elif not encoded:

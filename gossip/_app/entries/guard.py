@@ -23,7 +23,7 @@ from collections.abc import Iterable
 from contextvars import ContextVar
 from typing import Any, NoReturn
 
-from gossip._app.entries.group import BY_TASK, Group
+from gossip._app.entries.group import BY_TASK, Group, WatchCalls
 from gossip._app.entries.keyless_call import KeylessCall
 from gossip._app.entries.mapping import Entries
 from gossip._app.functions import nesting
@@ -40,9 +40,10 @@ class Guard:
     """Guards the mapping of one `Group` until `close`. Any thread may call the `require_*`
     methods, which raise StateError. `GuardedDict` admits the usual uses without calling them."""
 
-    def __init__(self, group: Group, mapping: Entries[Any, Any]) -> None:
+    def __init__(self, group: Group, mapping: Entries[Any, Any], watch_calls: WatchCalls) -> None:
         self._group = group
         self._mapping = mapping
+        self._watch_calls = watch_calls
         mapping._guard = self
 
     def close(self) -> None:
@@ -79,10 +80,15 @@ class Guard:
             call.on_removal(key, value)
         else:
             data = key_bytes(key)
-            remover = _executing_call() or (BY_TASK if self._is_in_task(data) else None)
-            item = key, value, remover
+            item = key, value, self._remover(data)
             group.taken[data] = item
             _last_removal.set((group, data, item))
+
+    def _remover(self, data: bytes) -> object:
+        """For whom the current code removes the entry of this key; see `Group.taken`."""
+        if (run := _executing_call()) is not None:
+            return run
+        return BY_TASK if self._is_in_task(data) else self._watch_calls(self._group, data)
 
     def require_all(self) -> None:
         run = _executing_call()
@@ -177,17 +183,15 @@ def _undo_removals(refusal: str) -> None:
     """Puts back what the current code has removed. A call whose removal is undone fails even if it
     catches the refusal, or it would confirm a deletion that did not happen."""
     if (run := _executing_call()) is not None:
-        if run.keyless is not None:
-            has_undone = run.keyless.undo_removals()
-        else:
-            has_undone = run.served.group.undo_removal(run.key, run)
-        if has_undone:
+        if run.keyless is None:
+            run.served.group.undo_removal(run.key, run, refusal)
+        elif run.keyless.undo_removals():
             run.undone = refusal
     elif (last := _last_removal.get()) is not None:
         group, data, item = last
         taken = group.taken.get(data)
         if taken is not None and taken is item:  # or else that call or task has ended
-            group.undo_removal(data, taken[2])
+            group.undo_removal(data, taken[2], refusal)
 
 
 def _encoded(key: object) -> bytes | None:

@@ -194,3 +194,22 @@ async def test_a_worker_whose_dependency_fails_never_joins(gossip_isolated):
         async with app.router.lifespan_context(app):
             assert app.state.gossip.member("healthy")
             assert "site" in app.state.gossip.stats().apps
+
+
+async def test_the_total_counts_each_room_and_raises_the_error_of_a_worker():
+    chat = gossip.App("chat")
+    rooms = gossip.Entries[str, list[str]]()
+
+    @chat.function(handover=rooms)
+    async def say(room: str, text: str) -> None:
+        rooms[room] = [text]
+
+    page = block("docs/functions.md", "count_rooms")
+    names = await run(page, chat=chat, rooms=rooms, gossip=gossip)
+    async with serf_node("web-1") as node, chat.run(node):
+        for room in "abc":
+            await say.at_owner(room, "hi")
+        assert await names["total"]() == 3
+        names["rooms"] = None  # makes the function raise
+        with pytest.raises(gossip.RemoteError):
+            await names["total"]()

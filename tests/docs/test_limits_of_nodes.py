@@ -1,4 +1,4 @@
-"""A node takes exactly as much as docs/limits.md and docs/go-pools.md say, and no byte more."""
+"""A node takes exactly as much as docs/limits.md and docs/guide.md say, and no byte more."""
 
 import asyncio
 from contextlib import nullcontext
@@ -11,7 +11,7 @@ from gossip.catalog import KV, TTL, Services
 from tests.app.pool import Pool, on
 from tests.support.stated_limits import stated
 
-GO_POOLS = "docs/go-pools.md"
+GUIDE = "docs/guide.md"
 
 
 async def start(world, count=1, **settings):
@@ -37,11 +37,11 @@ def test_the_settings_have_the_stated_defaults_and_ranges():
             gossip.NodeConfig(**{setting: stated(most) + 1})
 
 
-def test_the_page_about_go_states_the_same_sizes():
-    assert stated("a member in at most {} bytes", GO_POOLS) == stated("| {} bytes in all")
-    assert stated("It may have {} bytes", GO_POOLS) == stated("| user event | {} bytes as")
-    assert stated("so {} bytes for its name", GO_POOLS) == stated("; {} always fit")
-    assert stated("answer may have {} bytes", GO_POOLS) == stated("each answer | {} bytes")
+def test_the_guide_states_the_same_sizes():
+    assert stated("a member in at most {} bytes", GUIDE) == stated("| {} bytes in all")
+    assert stated("It may have {} bytes", GUIDE) == stated("| user event | {} bytes as")
+    assert stated("so {} bytes for its name", GUIDE) == stated("; {} always fit")
+    assert stated("answer may have {} bytes", GUIDE) == stated("each answer | {} bytes")
 
 
 def test_the_longest_name_of_a_member():

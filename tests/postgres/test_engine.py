@@ -8,7 +8,7 @@ import pytest
 from gossip._store import limits
 from gossip._store.postgres import PostgreSQL
 from gossip._store.rows import Get, Row, StoreError, Swap
-from tests.support.postgres import PASSWORD, Postgres
+from tests.support.postgres import OTHERS, PASSWORD, Postgres
 from tests.support.store_suite import CHECKS, check_delete_all_beside_writes, run_check
 
 
@@ -100,3 +100,19 @@ def test_a_read_that_a_proxy_sends_to_a_standby_raises(postgres, database):
     ):  # without `prepare`, whose check the proxy has sent to the primary
         assert standby.sql("SELECT count(*) FROM gossip_store", database) == "2"
         assert_each_read_raises(engine, "standby")
+
+
+def test_after_the_first_write_a_statement_has_only_the_parts_that_it_needs(postgres, database):
+    with closing(PostgreSQL(postgres.url_of(database), True)) as engine:
+        engine.prepare()
+
+        def parts_of(*swaps):
+            assert all(engine.swap(swaps))
+            statement = postgres.sql(f"SELECT query {OTHERS}", database)
+            return re.findall("INSERT|UPDATE|DELETE", statement)
+
+        assert parts_of(Swap("/s", b"a", 0, 1, b"")) == ["INSERT", "UPDATE", "DELETE"]
+        assert parts_of(Swap("/s", b"b", 0, 1, b"")) == ["INSERT"]
+        assert parts_of(Swap("/s", b"a", 1, 2, b"")) == ["UPDATE"]
+        both = Swap("/s", b"a", 2, 0, None), Swap("/s", b"b", 1, 2, None)
+        assert parts_of(*both) == ["UPDATE", "DELETE"]

@@ -80,9 +80,11 @@ class Faults:
 
     @asynccontextmanager
     async def check(self, id, status, level):
-        self.other.report(id, status)
+        """The agent has no service, whose level would hide that of its node."""
+        owner = self.other if id == "service" else self.agent.services
+        owner.report(id, status)
         yield {(level, "checks")}
-        self.other.report(id, "passing")
+        owner.report(id, "passing")
 
     @asynccontextmanager
     async def maintenance(self):
@@ -130,7 +132,7 @@ async def test_through_random_faults_the_page_has_the_level_of_the_doctor(seed, 
         workers(own, "w1", "w2", "w3") as started,
     ):
         await other.register("web", check=TTL(3600, id="service", status="passing"))
-        await other.add_check(TTL(3600, id="node", name="disk", status="passing"))
+        await a.services.add_check(TTL(3600, id="node", name="disk", status="passing"))
         await until(lambda: sum(map(runs_app, own.alive())) == 3 and a.services.look().find("web"))
 
         async def agree_on(expected):

@@ -135,6 +135,47 @@ async def test_a_later_call_that_outlasts_the_stop_brings_back_no_deleted_entry(
     assert new.rooms == {}
 
 
+@pytest.mark.parametrize("name", ["listen", "listen_in_a_thread"])
+@story_test()
+async def test_a_stop_brings_back_no_entry_that_a_call_without_a_key_has_deleted(world, name):
+    def declare(app, worker):
+        worker.settings = {"drain_timeout": 20}
+        rooms = gossip.Entries[str, int]()
+        function = app.function(handover=rooms, timeout=60, serial=False)
+
+        def enter(room):
+            rooms.setdefault(room, 0)
+            rooms[room] = rooms.pop(room) + 1
+
+        @function
+        async def listen(room: str) -> None:
+            enter(room)
+            await asyncio.sleep(40)
+
+        @function
+        def listen_in_a_thread(room: str) -> None:
+            enter(room)
+            time.sleep(40)
+
+        @function
+        async def purge() -> None:
+            rooms.clear()
+
+        vars(worker).update(locals(), rooms=rooms.local)
+
+    pool = Pool(world, declare)
+    [old] = await pool.add()
+    [client] = await pool.add(serve=False)
+    call = on(client, getattr(client, name).at_owner("room"))
+    await world.until(lambda: old.rooms)
+    assert await on(client, client.purge.at_all()) == {"w0": None}
+    [new] = await pool.add()
+    await pool.stop(old)
+    with pytest.raises(gossip.RequestError):
+        await call
+    assert new.rooms == {}
+
+
 @story_test()
 async def test_a_copy_replaces_the_initial_entry_of_a_new_worker(world):
     pool, [old], _ = await start(world, 1, initial=ROOMS)

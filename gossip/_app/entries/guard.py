@@ -78,6 +78,9 @@ class Guard:
             return
         if call is not None:
             call.on_removal(key, value)
+            # An earlier removal was followed by a write, so nobody may undo it any more.
+            if group.taken and (data := _encoded(key)) is not None and data in group.taken:
+                group.taken[data] = key, value, None
         else:
             data = key_bytes(key)
             item = key, value, self._remover(data)

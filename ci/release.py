@@ -38,8 +38,8 @@ def dated(changelog: str, version: str, day: date) -> str:
 
 
 def numbered(project: str, version: str) -> str:
-    """pyproject.toml with this version."""
-    return re.sub(r'(?m)^version = ".*"$', f'version = "{version}"', project, count=1)
+    """pyproject.toml, or gossip/_version.py, with this version."""
+    return re.sub(r'(?m)^(version|_VERSION) = ".*"$', rf'\1 = "{version}"', project, count=1)
 
 
 def main(version: str) -> None:
@@ -49,7 +49,8 @@ def main(version: str) -> None:
         raise SystemExit("there are changes that are not committed: a release is made of a commit")
     changelog = ROOT / "CHANGELOG.md"
     changelog.write_text(dated(changelog.read_text(), version, date.today()))
-    for project in ROOT / "pyproject.toml", ROOT / "engine/pyproject.toml":
+    for name in "pyproject.toml", "engine/pyproject.toml", "gossip/_version.py":
+        project = ROOT / name
         project.write_text(numbered(project.read_text(), version))
     print(NEXT_STEPS.format(version=version), end="")
 

@@ -1,12 +1,12 @@
-"""The version of the installed package."""
+"""The version of the running code. `ci/release.py` sets it.
+
+The package's metadata would not do: pip replaces that while the processes of the old release run.
+"""
 
 from __future__ import annotations
 
+_VERSION = "0.15.0.dev0"
+
 
 def version() -> str:
-    from importlib import metadata  # imported lazily: this import takes longer than most commands
-
-    try:
-        return metadata.version("gossip-core")
-    except metadata.PackageNotFoundError:
-        return "of an uninstalled checkout"
+    return _VERSION

@@ -195,6 +195,11 @@ def test_every_extension_has_a_typed_face() -> None:
     assert "_core" in extensions
 
 
+def test_the_package_names_the_version_of_its_project() -> None:
+    version = tomllib.loads(FILES["pyproject.toml"])["project"]["version"]
+    assert f'_VERSION = "{version}"' in FILES["gossip/_version.py"]
+
+
 def test_the_changelog_has_a_section_for_this_version() -> None:
     version = tomllib.loads(FILES["pyproject.toml"])["project"]["version"].partition(".dev")[0]
     assert re.search(rf"^## {re.escape(version)}\b", FILES["CHANGELOG.md"], re.M)

@@ -220,5 +220,10 @@ def test_thread_cpus_must_be_cpu_numbers(cpus):
         gossip.Config(thread_cpus=cpus)
 
 
-def test_the_package_has_its_version():
-    assert gossip.__version__ == metadata.version("gossip-core")
+def test_a_process_keeps_its_version_when_another_is_installed(tmp_path, monkeypatch):
+    running_version = gossip.__version__
+    (folder := tmp_path / "gossip_core-99.0.dist-info").mkdir()
+    (folder / "METADATA").write_text("Name: gossip-core\nVersion: 99.0\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert metadata.version("gossip-core") == "99.0"
+    assert gossip.__version__ == running_version

@@ -10,7 +10,6 @@ import socket
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import astuple, dataclass, field, replace
-from functools import cache
 from typing import Any, TypeAlias, TypeVar
 
 from gossip._io.clock import monotonic
@@ -31,8 +30,6 @@ FAILED_REPORTED_MAX = 32
 
 Fields: TypeAlias = dict[str, Any]
 """Values by name, whose types are not validated."""
-
-_release = cache(version)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +101,7 @@ def decode_uptime(data: bytes) -> float:
 def encode_response(
     problems: Iterable[Problem], described: Mapping[str, object], members: Iterable[Member] = ()
 ) -> bytes:
-    process = {"host": socket.gethostname(), "pid": os.getpid(), "release": _release()}
+    process = {"host": socket.gethostname(), "pid": os.getpid(), "release": version()}
     rows = [astuple(_without_values(each)) for each in problems]
     report = {**process, "clock": time.time(), "problems": rows, **described}
     return MARK + json.dumps(report | {"failed": _failed_rows(members)}, default=str).encode()

@@ -7,6 +7,7 @@ import logging
 import re
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock, call
 
 import click
 import pytest
@@ -22,6 +23,7 @@ from gossip.agent.lifecycle import Agent
 from gossip.agent.logs import JsonFormatter, OneLineFormatter
 from gossip.agent.serf_or_bare import Mode
 from gossip.agent.settings import ALL, from_text
+from gossip.cli import agent as agent_command
 from gossip.cli.agent import command
 
 TOML = """\
@@ -508,6 +510,7 @@ def parsed(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> Settings:
 
     monkeypatch.setattr("gossip.cli.agent.Agent", Reader)
     monkeypatch.setattr("gossip.cli.agent.run", run)
+    monkeypatch.setattr("gossip.cli.agent.gc", Mock())
     command.main([*arguments], standalone_mode=False)
     return found[0]
 
@@ -589,8 +592,6 @@ def test_an_unknown_word_in_a_variable_is_refused():
         load_settings({}, environment={"GOSSIP_PLAINTEXT": "disabled"}).node_config()
 
 
-def test_the_command_makes_garbage_collections_rarer(monkeypatch: pytest.MonkeyPatch) -> None:
-    thresholds: list[int] = []
-    monkeypatch.setattr("gc.set_threshold", thresholds.append)
+def test_the_command_makes_collections_rarer_and_shorter(monkeypatch: pytest.MonkeyPatch) -> None:
     parsed(monkeypatch)
-    assert thresholds == [10_000]
+    assert agent_command.gc.mock_calls == [call.set_threshold(10_000), call.freeze()]

@@ -66,6 +66,16 @@ async def test_the_list_of_all_checks_encodes_only_the_nodes_that_have_changed()
         assert "n8" not in a.api._context.node_checks
 
 
+async def test_the_list_of_nodes_encodes_only_one_that_has_changed():
+    async with server("a") as a:
+        await fill(a)
+        await ask(a.address, "catalog/nodes")
+        await ask(a.address, "catalog/register", {"Node": "n7", "Address": "127.0.0.7"})
+        found, called = await counted(a, "catalog/nodes")
+        assert called.count("node") == 1
+        assert found == (await ask(a.address, "catalog/nodes?filter=Node!=x")).json
+
+
 async def test_the_list_of_critical_checks_reads_only_the_nodes_that_have_one():
     async with server("a") as a:
         await fill(a)
@@ -116,11 +126,12 @@ async def test_a_new_watcher_repeats_no_work():
     async with server("a") as a:
         await ask(a.address, "kv/a", b"1")
         index = (await ask(a.address, "kv/a?wait=9m")).index
+        await ask(a.address, f"kv/a?index={index}&wait=1ms")
         with socket.create_connection(a.address) as watcher, python_calls() as called:
             watcher.sendall(get(a.address, f"kv/a?index={index}&wait=9m"))
             await until(lambda: a.api._waits)
-        counts = [called.count(name) for name in ("files_max", "require_no_raft", "duration")]
-        assert counts == [1, 1, 0]
+        assert [called.count(name) for name in ("files_max", "require_no_raft")] == [1, 1]
+        assert "duration" not in called
 
 
 @pytest.mark.parametrize(("is_own_user", "searches"), [(True, 1), (False, 0)])

@@ -19,7 +19,7 @@ def plant(bug):
         learn(catalog, prefix, change)
         if isinstance(change, RecordDeleted):
             if bug == "stuck-index":
-                catalog._indexes[CHECKS] = index
+                catalog._indexes[CHECKS[0]][CHECKS[1]] = index
             else:
                 catalog.touched.discard(CHECKS)
 

@@ -70,6 +70,7 @@ PEERS: dict[str, Path | str] = {
     "beside_redis": "redis-server",
     "test_a_stored_call": Path("/usr/lib/postgresql"),
     "test_timers_in_postgres": Path("/usr/lib/postgresql"),
+    "bench_routes": ROOT / "build/engine/site",
     "bench_counts": "valgrind",
     "test_the_hot_paths": "strace",
 }

@@ -94,6 +94,14 @@ def test_the_first_get_after_a_change(
     figures.put("http_changed", min(ours) / min(least))
 
 
+@pytest.mark.parametrize("path", [KEY])
+def test_a_wave_of_watchers(figures: Figures, bare: Agent, path: str) -> None:
+    again = consul_times.repeated(path)
+    turns = [(consul_times.first_wave(None, 1), again(bare, n)) for n in range(ROUNDS)]
+    ours, least = zip(*turns, strict=True)
+    figures.put("http_watcher", min(ours) / min(least))
+
+
 def python(program: str) -> float:
     """Microseconds of processor time for a Python that runs only this program."""
     before = resource.getrusage(resource.RUSAGE_CHILDREN)

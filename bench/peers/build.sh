@@ -35,6 +35,8 @@ nats() {
 
 valgrind() { sh ../../ci/debian.sh valgrind strace; }
 
+engine() { sh ../../tests/interop/peers/engine.sh; }
+
 servers() { sh ../../ci/debian.sh redis-server && sh ../../tests/interop/peers/postgres.sh; }
 
 mkdir -p bin
@@ -44,14 +46,14 @@ cc -O2 -Wall -Wextra -shared -fPIC -o bin/reference.so c/reference.c
 (cd ../.. && "$PYTHON" bench/setup.py -q build_ext --inplace --parallel 2)
 
 if [ "${1:-}" = --available ]; then
-    for peer in memberlist foca kinship nats; do ("$peer") || echo "left out: $peer"; done
+    for peer in memberlist foca kinship nats engine; do ("$peer") || echo "left out: $peer"; done
     exit
 fi
-[ $# -gt 0 ] || set -- memberlist foca kinship nats valgrind servers
+[ $# -gt 0 ] || set -- memberlist foca kinship nats engine valgrind servers
 for peer; do
     case $peer in
         local) ;;
-        memberlist | foca | kinship | nats | valgrind | servers) ("$peer") ;;
+        memberlist | foca | kinship | nats | engine | valgrind | servers) ("$peer") ;;
         *) echo "build.sh: there is no peer called $peer" >&2; exit 2 ;;
     esac
 done

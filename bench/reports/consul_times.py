@@ -33,18 +33,20 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from statistics import median
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from bench.support import lab
 from bench.support.figures import rounded
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/performance.md"
+ENGINE = PAGE.parents[1] / "build/engine/site"  # of `sh tests/interop/peers/engine.sh`
 HOST = "127.0.0.1"
 FIRST_PORT = 21000
 SERVICES, INSTANCES = 50, 1000
-REQUESTS, WAITING = 500, 1000
+REQUESTS, WAITING, WAVE = 500, 1000, 4000
 PATIENCE = 30.0
 A, SRV = 1, 33
+HEAD = "| | Consul 1.14.11 | `gossip agent` | ours over Consul's |", "|---|---|---|---|"
 
 CONSUL = """
 server = {server}
@@ -63,6 +65,8 @@ ports {{
 class Agent:
     """A process that serves Consul's HTTP API and DNS."""
 
+    token = ""
+
     def __init__(
         self,
         consul: Path | None,
@@ -71,14 +75,19 @@ class Agent:
         *,
         dev: bool = True,
         raft: bool = False,
+        options: Sequence[str] = (),
+        token: str = "",
     ) -> None:
         """Ours if there is no `consul`. `number` decides the ports. With `dev`, Consul writes
-        nothing to disk, but indents its JSON. With `raft`, ours is a Raft group of one."""
+        nothing to disk, but indents its JSON. With `raft`, ours is a Raft group of one.
+        `options` are added to its command, and its clients send `token`."""
         self.http, self.dns, self.pool, self.rpc = range(
             FIRST_PORT + 4 * number, FIRST_PORT + 4 * number + 4
         )
         self.folder = tempfile.TemporaryDirectory(dir="/dev/shm")  # our agent needs no disk either
-        name = f"node-{number}"
+        self.name = name = f"node-{number}"
+        self.is_consul = consul is not None
+        self.token = token
         if consul:
             settings = CONSUL.format(
                 server=json.dumps(seed is None),
@@ -109,7 +118,13 @@ class Agent:
         self._engines: list[int] = []
         self.client = http.client.HTTPConnection(HOST, self.http, timeout=PATIENCE)
         compiled = {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}  # as an installed package is
-        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, env=compiled)
+        if raft:
+            compiled["PYTHONPATH"] = os.pathsep.join(
+                filter(None, [os.environ.get("PYTHONPATH"), str(ENGINE)])
+            )
+        self.process = subprocess.Popen(
+            [*command, *options], stdout=subprocess.DEVNULL, env=compiled
+        )
 
     def wait_for_nodes(self, count: int) -> None:
         end = time.monotonic() + PATIENCE
@@ -133,17 +148,38 @@ class Agent:
         children = subprocess.check_output(["ps", "-o", "pid=", "--ppid", str(self.process.pid)])
         self._engines = [*map(int, children.split())]
 
-    def ask(self, method: str, path: str, body: bytes = b"") -> tuple[bytes, str]:
+    def ask(
+        self, method: str, path: str, body: bytes = b"", status: int = 200
+    ) -> tuple[bytes, str]:
         """The answer, and its index."""
-        self.client.request(method, f"/v1/{path}", body)
-        return self.answer()
+        headers = {"X-Consul-Token": self.token} if self.token else {}
+        self.client.request(method, f"/v1/{path}", body, headers)
+        return self.answer(status)
 
-    def answer(self) -> tuple[bytes, str]:
+    def answer(self, status: int = 200) -> tuple[bytes, str]:
         response = self.client.getresponse()
         text = response.read()
-        if response.status != 200:
+        if response.status != status:
             raise RuntimeError(f"{response.status}: {text.decode()}")
         return text, response.headers.get("X-Consul-Index", "")
+
+    def watch_request(self, path: str) -> bytes:
+        """A blocking query for the next change."""
+        token = f"X-Consul-Token: {self.token}\r\n" if self.token else ""
+        line = f"GET /v1/{path}?index={self.ask('GET', path)[1]}&wait=10m HTTP/1.1"
+        return f"{line}\r\nHost: {HOST}:{self.http}\r\n{token}\r\n".encode()
+
+    @contextmanager
+    def watchers(self, requests: Iterable[bytes]) -> Iterator[list[socket.socket]]:
+        """A connection for each request."""
+        files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+        with ExitStack() as stack:
+            clients = []
+            for request in requests:
+                clients.append(stack.enter_context(socket.create_connection((HOST, self.http))))
+                clients[-1].sendall(request)
+            yield clients
 
     def register(self, number: int, port: int) -> None:
         """One of the instances. With another port it has changed."""
@@ -171,6 +207,19 @@ class Agent:
                 return now
             before = now
         raise TimeoutError(f"{self.process.args!r} does not come to rest")
+
+    def time_asleep(self) -> float:
+        """The processor time as soon as no thread runs. The kernel adds a running thread's time
+        only now and then. Unlike `settle`, this leaves out the work that waits for a timer."""
+        end, before = time.monotonic() + PATIENCE, None
+        while time.monotonic() < end:
+            is_running = any(map(lab.is_running, [self.process.pid, *self._engines]))
+            now = None if is_running else self.processor_time()
+            if now is not None and now == before:
+                return now
+            before = now
+            time.sleep(0.0005)
+        raise TimeoutError(f"{self.process.args!r} does not sleep")
 
     def megabytes(self) -> float:
         pages = Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]
@@ -264,14 +313,9 @@ def is_whole(answer: bytearray) -> bool:
 def wake(agent: Agent, number: int) -> tuple[float, float]:
     """Clients wait for a service, and it changes: the cost of each, and milliseconds until the last
     of them has its answer."""
-    path = "/v1/health/service/service-7"
-    index = agent.ask("GET", path.removeprefix("/v1/"))[1]
-    request = f"GET {path}?index={index}&wait=60s HTTP/1.1\r\nHost: {HOST}:{agent.http}\r\n\r\n"
-    with ExitStack() as stack:
-        selector = stack.enter_context(selectors.DefaultSelector())
-        for _ in range(WAITING):
-            client = stack.enter_context(socket.create_connection((HOST, agent.http)))
-            client.sendall(request.encode())
+    request = agent.watch_request("health/service/service-7")
+    with selectors.DefaultSelector() as selector, agent.watchers([request] * WAITING) as clients:
+        for client in clients:
             selector.register(client, selectors.EVENT_READ, (client, bytearray()))
         before, began = agent.settle(), time.monotonic()
         agent.register(7, 30_000 + number)
@@ -286,6 +330,21 @@ def wake(agent: Agent, number: int) -> tuple[float, float]:
                     selector.unregister(client)
         last = 1000 * (time.monotonic() - began)
         return (agent.settle() - before) / WAITING, last
+
+
+def wave(agent: Agent) -> float:
+    """The cost of each watcher of a key, when thousands connect at once, as after a restart."""
+    put_key(agent, 0, 0)
+    request = agent.watch_request("kv/key-0")
+    before = agent.settle()
+    with agent.watchers([request] * WAVE):
+        return (agent.settle() - before) / WAVE
+
+
+def first_wave(consul: Path | None, number: int = 0) -> float:
+    """Later waves would find the memory that the first has left."""
+    with pool(consul, 1, number, dev=False) as [agent]:
+        return wave(agent)
 
 
 def seen(agents: Sequence[Agent], count: int) -> list[float]:
@@ -306,13 +365,13 @@ def seen(agents: Sequence[Agent], count: int) -> list[float]:
 
 @contextmanager
 def pool(
-    consul: Path | None, size: int, first: int, *, dev: bool = True, raft: bool = False
+    consul: Path | None, size: int, first: int, *, raft: bool = False, **more: Any
 ) -> Iterator[list[Agent]]:
-    """Agents that know each other."""
+    """Agents that know each other. more: further arguments of `Agent`."""
     with ExitStack() as stack:
         agents: list[Agent] = []
         for number in range(first, first + size):
-            agents.append(Agent(consul, number, agents[0] if agents else None, dev=dev, raft=raft))
+            agents.append(Agent(consul, number, agents[0] if agents else None, raft=raft, **more))
             stack.callback(agents[-1].end)
             agents[-1].wait_for_nodes(len(agents))
         for agent in agents:
@@ -389,6 +448,8 @@ def compare_single(consul: Path, rounds: int) -> Iterator[Figure]:
     yield middle(
         "until the last has its answer", "ms", [(one[1], other[1]) for one, other in woken]
     )
+    waves = [(first_wave(consul), first_wave(None)) for _ in range(rounds)]
+    yield middle(f"{WAVE:,} watchers connect: each", "us", waves)
     yield Figure(f"memory with {INSTANCES:,} instances", "MB", *memory)
     starts = [(start(consul, 0), start(None, 0)) for _ in range(rounds)]
     yield middle("from the start to the first answer", "ms", starts)
@@ -425,7 +486,7 @@ def report(about: str, name: str, *comparisons: Callable[[Path, int], Iterator[F
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--write", action="store_true", help="the table of docs/performance.md")
     given = parser.parse_args()
-    lines = ["| | Consul 1.14.11 | `gossip agent` | ours over Consul's |", "|---|---|---|---|"]
+    lines = [*HEAD]
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))  # both ends of waiting clients
     consul, conditions = given.consul.resolve(), machine()

@@ -47,6 +47,18 @@ def cpu_ns(pid: int) -> int:
     return time.clock_gettime_ns(~pid << 3 | 2)  # as clock_getcpuclockid makes it
 
 
+def is_running(pid: int) -> bool:
+    """Whether a thread of the process runs, or waits for a core."""
+    for thread in os.listdir(f"/proc/{pid}/task"):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has just ended
+            if (
+                Path(f"/proc/{pid}/task/{thread}/stat").read_bytes().rpartition(b") ")[2][:1]
+                == b"R"
+            ):
+                return True
+    return False
+
+
 def pin(pid: int, cores: set[int]) -> None:
     for thread in os.listdir(f"/proc/{pid}/task"):
         with contextlib.suppress(ProcessLookupError):

@@ -11,6 +11,8 @@ import pytest
 
 from bench.methods import rows
 from bench.reports.performance_page import FOR_CONTRIBUTORS, FOR_USERS
+from bench.routes import rows as route_rows
+from bench.routes.times import Timing
 from bench.support import tables
 from bench.support.figures import COUNT_TOLERANCE, DECLARED, Figures, Limit
 
@@ -95,6 +97,29 @@ def test_each_public_method_has_a_row_in_the_benchmark_of_methods():
     assert sorted(methods - timed) == [], "add a call of each to bench/methods/rows.py"
     assert sorted(timed - methods) == [], "delete these rows of bench/methods/rows.py"
     assert sorted({*rows.GROWS, *rows.LONG} - {*rows.ROWS}) == [], "delete these reasons"
+
+
+def test_each_route_command_and_kind_of_query_has_a_row_in_the_benchmark_of_routes():
+    subjects, timed = route_rows.subjects(), {*map(route_rows.subject_of, route_rows.ROWS)}
+    missing = subjects - timed - {*route_rows.UNTIMED}
+    assert sorted(missing) == [], "add a request for each to bench/routes/rows.py"
+    assert sorted({*timed, *route_rows.UNTIMED} - subjects) == [], "delete these rows"
+    reasons = {*route_rows.GROWS, *route_rows.LONG}
+    assert sorted(reasons - {*route_rows.ROWS}) == [], "delete these reasons"
+
+
+@pytest.mark.parametrize(
+    ("row", "large_ms", "grows"),
+    [
+        ("GET kv/", 1.55, False),
+        ("GET kv/", 1.65, True),
+        ("GET snapshot", 1000, False),
+        (route_rows.NEW_CONNECTION, 1.25, False),
+        (route_rows.NEW_CONNECTION, 1.35, True),
+    ],
+)
+def test_a_route_that_grows_without_a_reason_fails(row, large_ms, grows):
+    assert Timing(row, 1.0, large_ms).grows == grows
 
 
 def test_the_figures_that_the_manual_shows_exist():

@@ -1,8 +1,11 @@
 """PostgreSQL passes the suite that SQLite and the model pass, also through a pooler."""
 
+import gc
 import re
 from contextlib import closing
+from itertools import product
 
+import psycopg
 import pytest
 
 from gossip._store import limits
@@ -116,3 +119,36 @@ def test_after_the_first_write_a_statement_has_only_the_parts_that_it_needs(post
         assert parts_of(Swap("/s", b"a", 1, 2, b"")) == ["UPDATE"]
         both = Swap("/s", b"a", 2, 0, None), Swap("/s", b"b", 1, 2, None)
         assert parts_of(*both) == ["UPDATE", "DELETE"]
+
+
+def bytes_that_cursors_hold():
+    held = 0
+    for cursor in [each for each in gc.get_objects() if type(each) is psycopg.Cursor]:
+        values = [*((cursor._query and cursor._query.params) or ())]
+        if result := cursor.pgresult:
+            cells = product(range(result.ntuples), range(result.nfields))
+            values += [result.get_value(*cell) for cell in cells]
+        held += sum(len(each or b"") for each in values)
+    return held
+
+
+@pytest.mark.parametrize("is_pooled", [False, True])
+def test_no_cursor_holds_a_large_value_after_its_request(postgres, pooler, database, is_pooled):
+    large = bytes(1 << 20)
+    with closing(PostgreSQL((pooler if is_pooled else postgres).url_of(database), True)) as engine:
+        engine.prepare()
+        gc.collect()
+        assert engine.swap([Swap("/s", b"a", 0, 1, large)]) == [True]
+        assert bytes_that_cursors_hold() < len(large)
+        for gets in [Get("/s", b"a")], [Get("/s", b"a"), Get("/s", b"b")]:
+            assert engine.get(gets)[0].value == large
+            assert bytes_that_cursors_hold() < len(large)
+
+        postgres.sql("ALTER TABLE gossip_store ADD CHECK (key != 'b')", database)
+        with pytest.raises(StoreError, match="check constraint"):
+            engine.swap([Swap("/s", b"b", 0, 1, large)])
+        gc.collect()  # the traceback
+        assert bytes_that_cursors_hold() < len(large)
+
+        assert engine.swap([Swap("/s", b"c", 0, 1, b"small")]) == [True]
+        assert bytes_that_cursors_hold() > 0  # so this cursor is kept

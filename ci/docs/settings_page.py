@@ -64,7 +64,7 @@ the [service that it registers](routing.md#the-server), as `web` or `web:8000` |
 | `GOSSIP_SERVICE_TAGS` | the same | the tags of that service, as `v2,canary` or as a JSON list |
 | `GOSSIP_PATCH` | any program | \
 `0` turns off [the wrappers of other packages' methods, and the handlers of signals]\
-(embedding.md#what-changes-in-your-process) |
+(embedding.md#without-the-wrappers) |
 | `GOSSIP_RPC_ADDR`, `GOSSIP_HTTP_ADDR` | commands | \
 the [addresses of the agent](commands.md#reach-an-agent) |
 | `GOSSIP_RPC_AUTH`, `GOSSIP_HTTP_TOKEN` | commands | the agent's RPC key, and its HTTP token |

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+import gossip
 from gossip._io.socket_owner import SocketOwner
 from gossip.catalog import TTL
 from gossip.catalog.kv import KEY, encode_entry
@@ -64,6 +65,16 @@ async def test_the_list_of_all_checks_encodes_only_the_nodes_that_have_changed()
         assert found == (await ask(a.address, "health/state/any?filter=Node!=x")).json
         assert [each["Node"] for each in found if each["Status"] == "warning"] == ["n7"]
         assert "n8" not in a.api._context.node_checks
+
+
+async def test_the_list_of_all_checks_notices_that_a_silent_member_may_still_rejoin():
+    async with server("a") as a:
+        catalog = a.services.look()
+        catalog.put_member(gossip.Member("b", gossip.Address("127.0.0.2", 1), silent=True))
+        assert (await ask(a.address, "health/state/any")).json[1]["Status"] == "critical"
+        catalog.unconfirmed.add("b")  # which advances no index
+        await register(a, "other")
+        assert (await ask(a.address, "health/state/any")).json[1]["Status"] == "passing"
 
 
 async def test_the_list_of_nodes_encodes_only_one_that_has_changed():

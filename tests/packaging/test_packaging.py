@@ -45,17 +45,21 @@ def test_a_release_changes_only_the_version_of_the_project() -> None:
     assert changed == {'version = "9.8.7"'}
 
 
-def test_the_engine_gets_the_version_of_the_release(tmp_path: Path, monkeypatch) -> None:
+def test_the_engine_and_the_package_get_the_version_of_the_release(
+    tmp_path: Path, monkeypatch
+) -> None:
     (tmp_path / "CHANGELOG.md").write_text("## 9.8.7 (unreleased)\n")
     projects = [tmp_path / "pyproject.toml", tmp_path / "engine/pyproject.toml"]
-    (tmp_path / "engine").mkdir()
-    for project in projects:
+    module = tmp_path / "gossip/_version.py"
+    for project in *projects, module:
+        project.parent.mkdir(exist_ok=True)
         project.write_text((ROOT / project.relative_to(tmp_path)).read_text())
     done = subprocess.CompletedProcess([], 0)
     monkeypatch.setattr(release, "ROOT", tmp_path)
     monkeypatch.setattr(release.subprocess, "run", lambda *_, **__: done)
     release.main("9.8.7")
     assert all('\nversion = "9.8.7"\n' in project.read_text() for project in projects)
+    assert '\n_VERSION = "9.8.7"\n' in module.read_text()
 
 
 @pytest.mark.parametrize("platform", ["linux_x86_64", "manylinux2014_aarch64", "musllinux_1_2_x"])

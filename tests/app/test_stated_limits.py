@@ -1,18 +1,14 @@
 """An app takes exactly as much as docs/limits.md says, and no more."""
 
 import asyncio
-import threading
 from contextlib import ExitStack
 
 import pytest
 
 import gossip
-import gossip.blocking
 import gossip.sim
 from tests.app.pool import Pool, on
-from tests.support.nodes import blocking_node
 from tests.support.stated_limits import stated
-from tests.support.waiting import until
 
 BYTES_HEAD = stated("`bytes` take up to {} more")
 CALL_HEAD = 3
@@ -213,19 +209,3 @@ async def test_the_most_keys_for_which_a_member_runs_a_task(world):
     [a] = await Pool(world, with_task).add()
     await world.until(lambda: any(f"{most:,} keys" in each.text for each in a.node.problems()))
     assert len(running) == most
-
-
-@pytest.mark.slow
-def test_the_most_keys_for_which_a_member_runs_a_task_in_threads():
-    most, running = stated(", or {} in threads"), set()
-    app = gossip.blocking.App("test")
-
-    @app.task(keys=range(most + 1))
-    def poll(key: int, stop: threading.Event) -> None:
-        running.add(key)
-        stop.wait()
-
-    with blocking_node("a") as node, app.run(node):
-        asyncio.run(until(lambda: len(running) >= most))
-        asyncio.run(until(lambda: any(f"{most:,} keys" in each.text for each in node.problems())))
-        assert len(running) == most

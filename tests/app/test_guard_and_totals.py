@@ -120,6 +120,37 @@ async def test_a_refused_move_to_other_entries_puts_the_entry_back(world, where)
 
 
 @once
+async def test_a_refused_task_puts_its_entry_back_after_a_call_for_the_key_has_ended(world):
+    def declare(app, worker):
+        rooms = gossip.Entries[str, int]({"k": 1})
+
+        @app.function(handover=rooms)
+        async def peek(key: str) -> int | None:
+            return rooms.get(key)
+
+        @app.task(keys=rooms)
+        async def rename(key: str) -> None:
+            if worker.has_tried:
+                return
+            worker.has_tried = True
+            value = rooms.pop(key)
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(2)
+            await asyncio.sleep(1)
+            rooms["new"] = value
+
+        worker.peek = peek
+        worker.rooms = rooms.local
+        worker.has_tried = False
+
+    [worker] = await Pool(world, declare).add()
+    await asyncio.sleep(1)
+    assert await on(worker, worker.peek.at_owner("k")) is None
+    await asyncio.sleep(5)
+    assert worker.rooms == {"k": 1}
+
+
+@once
 async def test_a_refused_rename_keeps_its_entry_beside_another_call_for_the_key(world):
     def more(views):
         async def rename(page: str) -> None:

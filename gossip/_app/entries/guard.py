@@ -23,7 +23,7 @@ from collections.abc import Iterable
 from contextvars import ContextVar
 from typing import Any, NoReturn
 
-from gossip._app.entries.group import BY_TASK, Group, WatchCalls
+from gossip._app.entries.group import Group
 from gossip._app.entries.keyless_call import KeylessCall
 from gossip._app.entries.mapping import Entries
 from gossip._app.functions import nesting
@@ -40,10 +40,9 @@ class Guard:
     """Guards the mapping of one `Group` until `close`. Any thread may call the `require_*`
     methods, which raise StateError. `GuardedDict` admits the usual uses without calling them."""
 
-    def __init__(self, group: Group, mapping: Entries[Any, Any], watch_calls: WatchCalls) -> None:
+    def __init__(self, group: Group, mapping: Entries[Any, Any]) -> None:
         self._group = group
         self._mapping = mapping
-        self._watch_calls = watch_calls
         mapping._guard = self
 
     def close(self) -> None:
@@ -79,19 +78,19 @@ class Guard:
         if call is not None:
             call.on_removal(key, value)
             # An earlier removal was followed by a write, so nobody may undo it any more.
-            if group.taken and (data := _encoded(key)) is not None and data in group.taken:
-                group.taken[data] = key, value, None
+            if group.taken and (data := _encoded(key)) is not None:
+                group.taken.pop(data, None)
         else:
             data = key_bytes(key)
-            item = key, value, self._remover(data)
+            item = key, value, self._removers(data)
             group.taken[data] = item
             _last_removal.set((group, data, item))
 
-    def _remover(self, data: bytes) -> object:
-        """For whom the current code removes the entry of this key; see `Group.taken`."""
+    def _removers(self, data: bytes) -> tuple[Run, ...]:
+        """For which calls the current code may remove the entry of this key; see `Group.taken`."""
         if (run := _executing_call()) is not None:
-            return run
-        return BY_TASK if self._is_in_task(data) else self._watch_calls(self._group, data)
+            return (run,)
+        return () if self._is_in_task(data) else tuple(self._group.executing.get(data, ()))
 
     def require_all(self) -> None:
         run = _executing_call()
@@ -192,9 +191,8 @@ def _undo_removals(refusal: str) -> None:
             run.undone = refusal
     elif (last := _last_removal.get()) is not None:
         group, data, item = last
-        taken = group.taken.get(data)
-        if taken is not None and taken is item:  # or else that call or task has ended
-            group.undo_removal(data, taken[2], refusal)
+        if group.taken.get(data) is item:  # or else that call or task has ended
+            group.undo_removal(data, None, refusal)
 
 
 def _encoded(key: object) -> bytes | None:

@@ -43,7 +43,7 @@ cdef class GuardedDict:
         if not self.is_own(run, key):
             self._require_removal(key)
         elif (value := self._local.get(key, NO_DEFAULT)) is not NO_DEFAULT:
-            run.served.taken[run.key] = key, value, run
+            run.served.taken[run.key] = key, value, (run,)
         return 0
 
     def __getitem__(self, key):

@@ -40,8 +40,11 @@ class StoppedApps:
     ) -> None:
         for app in served_channels(member.meta):
             worker = self._workers.get(app)
-            if worker is not None and not self._note(app, [find(worker)], now):
-                self._note(app, members(), now)
+            if worker is None or self._note(app, [find(worker)], now):
+                continue
+            if not self._note(app, members(), now):
+                # Workers that die together fail one by one, and the last may be removed later.
+                self._served_at.pop(app, None)
 
     def _note(self, app: str, members: Iterable[Member | None], now: float) -> bool:
         """Returns whether one of these members serves the app."""

@@ -54,6 +54,15 @@ def test_an_app_is_down_if_its_last_worker_has_failed():
     assert table.stopped() == set()
 
 
+def test_an_app_stays_down_if_the_last_of_its_failed_workers_is_removed():
+    """Workers that die together are declared failed one after another."""
+    table = Table("a", "b")
+    table.crash("a")
+    table.crash("b")
+    table.stop("b")  # as by force-leave
+    assert table.stopped() == set()
+
+
 def test_a_client_outlives_no_worker():
     table = Table("a")
     table.start("script", "site", "site")

@@ -26,18 +26,19 @@ if TYPE_CHECKING:
 
 async def ask_for_failed(pool: LocalPool, *, only_local: bool) -> list[PoolMember]:
     """Returns the failed members that nodes remember, but that are missing from `pool.members`."""
-    return failed_earlier(await ask_some(pool, only_local=only_local), pool.members)
+    return failed_earlier(await ask_some(pool, pool.members, only_local=only_local), pool.members)
 
 
-async def ask_some(pool: LocalPool, *, only_local: bool) -> list[Worker]:
+async def ask_some(pool: LocalPool, members: Iterable[Member], *, only_local: bool) -> list[Worker]:
     """Asks several nodes, because a node that started after a failure may not know about it."""
     from gossip._admin.workers import ask_worker  # here, as `gossip members` rarely needs it
 
-    live = await pool.as_seen_here(each for each in pool.members if each.status == "alive")
+    live = await pool.as_seen_here(each for each in members if each.status == "alive")
     local = [each for each in live if is_local(each.address.host)]
     asked = local if only_local else local + [each for each in live if each not in local]
+    seconds = limits.FAILED_QUERY_SECONDS
     requests = (
-        ask_worker(each, pool.keys, pool.label, limits.FAILED_QUERY_SECONDS)
+        ask_worker(each, pool.keys, pool.label, seconds, can_report=each.name in pool.reporters)
         for each in asked[: limits.FAILED_QUERIES_MAX]
     )
     return await asyncio.gather(*requests)

@@ -212,7 +212,7 @@ async def test_a_proxy_follows_the_rules_after_its_token_was_replaced(tmp_path) 
         started(Proxy(Client(url_of(a), own), ProxyConfig("db", local=local))) as db,
     ):
         secret(tmp_path, "db", "new")
-        a.context.servers["http"].take("full", "", {"db": "new"})
+        a.context.servers["http"].set_tokens("full", "", {"db": "new"})
         for source in "web", "job":  # the first can come by a question from before
             path = f"connect/intentions/exact?source={source}&destination=db&token=full"
             await a.ask(path, {"Action": "deny"})

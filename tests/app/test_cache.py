@@ -174,12 +174,18 @@ async def test_the_value_of_an_async_function_in_a_plain_decorator_is_cached(wor
 async def test_a_member_that_starts_while_its_only_peer_is_cut_off_stores_nothing(world):
     """The peer does not know that the member runs the app, so its drops do not wait for it."""
     database, late, begin = Database(), SimpleNamespace(name="late"), []
-    [first] = await Pool(world, database.declare).add()
+    patient = {"suspicion_mult": 10}  # so that the start ends before either is marked as failed
+
+    def declare(app, worker):
+        worker.settings.update(patient)
+        database.declare(app, worker)
+
+    [first] = await Pool(world, declare).add()
 
     async def start_the_app_later(name):
         app = gossip.App("test")
         database.declare(app, late)
-        async with gossip.Node(name, seeds=[first.name]) as node:
+        async with gossip.Node(name, seeds=[first.name], **patient) as node:
             while not begin:
                 await asyncio.sleep(0.01)
             async with app.run(node):

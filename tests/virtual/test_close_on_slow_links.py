@@ -21,6 +21,7 @@ async def publish_and_exit(world, listeners, size, fault=None):
     async def script(name):
         async with gossip.Node(name, topics=True) as node:
             if fault:
+                await asyncio.sleep(3)  # until heartbeats come, whose end shows a stall
                 fault(hosts[0], 15)
             began = world.now
             node.topic("prices").publish(bytes(size))

@@ -351,7 +351,7 @@ GROWS = {
     "GET catalog/nodes": "its answer is all nodes",
     "GET catalog/services": "its answer is all services",
     "GET health/state/": "its answer is all checks",
-    "GET kv/, the top folders": "it reads the names of all keys below the folders",
+    "GET kv/, the top folders": "it reads up to 1,024 keys of each folder",
     "GET gossip/doctor": _DOCTOR,
     "GET gossip/why": "it counts the open files, which the kernel lists one by one",
     "RPC gossip-doctor": _DOCTOR,

@@ -114,14 +114,14 @@ async def test_the_health_of_a_local_service_reads_only_its_checks_and_the_nodes
         assert [each["CheckID"] for each in found["Checks"]] == ["disk", "service:db"]
 
 
-async def test_a_list_of_folders_does_no_work_for_each_key_of_a_large_one():
-    keys = [*(f"large/{number}" for number in range(1100)), "large0", "z/1", "z/2"]
+async def test_a_list_of_folders_skips_the_rest_of_a_large_one():
+    keys = [*(f"large/{number}" for number in range(1500)), "large0", "z/1", "z/2"]
     async with server("a") as a:
         for key in keys:
             a.services.node.state.shared[KEY + key] = encode_entry(b"")
         found, called = await counted(a, "kv/?keys&separator=/")
         assert found == ["large/", "large0", "z/"]
-        assert called.count("up_to_separator.<locals>.<genexpr>") < len(keys) / 2
+        assert called.count("decode_name") < 1100  # one batch, and the keys behind the folder
         assert (await ask(a.address, "kv/?keys")).json == sorted(keys)
 
 
@@ -142,7 +142,7 @@ async def test_a_new_watcher_repeats_no_work():
             watcher.sendall(get(a.address, f"kv/a?index={index}&wait=9m"))
             await until(lambda: a.api._waits)
         assert [called.count(name) for name in ("files_max", "require_no_raft")] == [1, 1]
-        assert "duration" not in called
+        assert {"duration", "Driver.require_open"}.isdisjoint(called)
 
 
 @pytest.mark.parametrize(("is_own_user", "searches"), [(True, 1), (False, 0)])

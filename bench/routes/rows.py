@@ -338,7 +338,7 @@ ROWS = {
 _ALL_OWN = "its answer is all that the agent has registered"
 _EACH_OWN = "it looks at each service that the agent has registered"
 _ITS_INSTANCES = "it changes each instance that the agent has registered"
-_DOCTOR = "it counts the open files, and judges the checks of all instances"
+_DOCTOR = "it counts the open files, and judges the services on nodes with a failing check"
 GROWS = {
     "GET agent/checks": _ALL_OWN,
     "GET agent/services": _ALL_OWN,

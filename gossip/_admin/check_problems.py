@@ -36,14 +36,14 @@ async def check_problems(catalog: Catalog) -> list[Problem]:
     """One problem for all that fails, and one for all that warns. The checks of a failed member
     are out of date, and it has a problem of its own."""
     names: dict[str | None, dict[str, None]] = {level: {} for level in (*LEVELS, None)}
-    for service in catalog.services():
+    hosts = [host for host in catalog.troubled_hosts() if not host.failed]
+    for service in sorted({each.name for host in hosts for each in catalog.on(host)}):
         for each in catalog.find(service):
             if not each.host.failed:
                 names[level_of(each.checks)][service] = None
         await asyncio.sleep(0)  # a catalog can be large
-    for host in map(catalog.host, [*catalog.indexes("node")]):
-        if host is not None and not host.failed:
-            names[level_of(node_checks(catalog, host))][f"the node {host.name}"] = None
+    for host in hosts:
+        names[level_of(node_checks(catalog, host))][f"the node {host.name}"] = None
     return [
         Problem(time.time(), "checks", "", printable(listed(names[level])), variant=variant)
         for level, variant in ((FAIL, ""), (WARN, "warning"))

@@ -174,7 +174,7 @@ async def test_a_reload_changes_the_users_and_their_services(tmp_path):
     async with RestartableAgent(tmp_path, **keyed) as a:
         for settings, admitted in (
             ({"http_users": [str(NOBODY)]}, [True, False]),
-            ({"http_users": [str(NOBODY)], "identity": [f"db={NAMELESS}"]}, [False, False]),
+            ({"http_users": [str(NOBODY)], "identity": [f"db={NAMELESS}"]}, [False, True]),
             ({}, [False, False]),
         ):
             a.configure(**settings, **keyed)

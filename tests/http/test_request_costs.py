@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 import gossip
+from gossip import _internal
 from gossip._io.socket_owner import SocketOwner
 from gossip.catalog import TTL
 from gossip.catalog.kv import KEY, encode_entry
@@ -123,6 +124,25 @@ async def test_a_list_of_folders_skips_the_rest_of_a_large_one():
         assert found == ["large/", "large0", "z/"]
         assert called.count("decode_name") < 1100  # one batch, and the keys behind the folder
         assert (await ask(a.address, "kv/?keys")).json == sorted(keys)
+
+
+async def test_a_list_of_keys_never_shows_a_part_of_a_deleted_folder(monkeypatch):
+    keys = [f"{KEY}old/{number}" for number in range(1100)]
+    async with server("a") as a:
+        shared, scan = a.services.node.state.shared, _internal.scan_folders
+        shared.update(dict.fromkeys(keys, encode_entry(b"")))
+
+        def interrupted(*args):
+            batches = scan(*args)
+            yield next(batches)
+            for key in keys:
+                del shared[key]
+            shared[KEY + "old/new"] = encode_entry(b"")
+            yield from batches
+
+        monkeypatch.setattr(_internal, "scan_folders", interrupted)
+        found = (await ask(a.address, "kv/old/?keys")).json
+        assert (len(found), found[-1]) == (1, "old/new")
 
 
 async def test_a_command_reads_its_signature_and_the_members_once(monkeypatch):

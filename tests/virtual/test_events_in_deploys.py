@@ -24,7 +24,9 @@ async def test_a_seed_beside_a_dead_one_gets_the_events_of_short_commands(world)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kept", [50, 149])
+@pytest.mark.parametrize("kept", [101, 149])
 def test_a_worker_that_meets_two_separate_pools_gets_no_old_events(kept):
+    """Serf's format cannot keep out all old events: a third of all seeds have some. These two have
+    them only if `skip_old_events` raises the minimum time in fewer cases."""
     counts = play(kept)
     assert (counts["old"], counts["twice"]) == (0, 0)

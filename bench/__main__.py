@@ -41,7 +41,7 @@ def parser() -> argparse.ArgumentParser:
         allow_abbrev=False,
     )
     add = made.add_argument
-    add("--all", action="store_true", help="run all benchmarks; takes about ten minutes")
+    add("--all", action="store_true", help="run all benchmarks; takes a quarter of an hour")
     add("--json", nargs="?", const="-", metavar="FILE", help="write the figures to FILE, or stdout")
     add("--renew-counts", action="store_true", help="set the expected counts of this build")
     return made

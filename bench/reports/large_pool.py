@@ -36,6 +36,7 @@ from statistics import median
 
 from bench.reports.propagation_times import ALONE
 from bench.support import lab, manual
+from bench.support.tables import machine
 
 OURS, GO = "`gossip.Node`", "Go's memberlist"
 COMMANDS = {
@@ -189,7 +190,7 @@ def measure(pool: Pool) -> dict[str, str]:
 
 def table(options: argparse.Namespace, columns: dict[str, dict[str, str]]) -> str:
     lines = [
-        f"Measured on {date.today()} with {os.cpu_count()} cores: {options.nodes:,} nodes, "
+        f"Measured on {date.today()} ({machine()}): {options.nodes:,} nodes, "
         f"{options.each} in a process, {options.rate:g} starts a second, a probe interval of "
         f"{options.probe_interval:g} s, and a gossip interval of "
         f"{options.probe_interval / 5:g} s.",

@@ -120,13 +120,22 @@ async def test_a_refused_move_to_other_entries_puts_the_entry_back(world, where)
 
 
 @once
-async def test_a_refused_task_puts_its_entry_back_after_a_call_for_the_key_has_ended(world):
+@pytest.mark.parametrize("has_second_task", [False, True])
+async def test_a_refused_task_puts_its_entry_back_after_other_work_for_the_key_has_ended(
+    world, has_second_task
+):
     def declare(app, worker):
         rooms = gossip.Entries[str, int]({"k": 1})
 
         @app.function(handover=rooms)
         async def peek(key: str) -> int | None:
             return rooms.get(key)
+
+        async def tick(key: str) -> None:
+            await asyncio.sleep(2)
+
+        if has_second_task:
+            app.task(keys=rooms)(tick)
 
         @app.task(keys=rooms)
         async def rename(key: str) -> None:

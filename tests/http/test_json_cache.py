@@ -49,6 +49,17 @@ async def test_a_service_that_comes_back_with_true_for_1_has_new_json() -> None:
             await a.services.deregister("web")
 
 
+async def test_the_list_of_nodes_evicts_no_instance(monkeypatch) -> None:
+    encoded, row = [], serializers.row
+    monkeypatch.setattr(serializers, "row", lambda *given: encoded.append(1) or row(*given))
+    monkeypatch.setattr(json_cache, "BYTES_MAX", 2 * json_cache.OVERHEAD_BYTES)  # for one entry
+    async with server("a") as a, talk(a.address) as say:
+        await ask(a.address, "agent/service/register", WEB)
+        for path in "catalog/service/web", "catalog/nodes", "catalog/service/web?stale":
+            assert len(json.loads((await say(get(a.address, path)))[1])) == 1
+    assert len(encoded) == 1
+
+
 def test_no_service_can_have_what_stands_for_the_index() -> None:
     def read(number: float) -> Service:
         return read_service("a", encode_json({"Name": "a", "Proxy": {"Config": {"Index": number}}}))

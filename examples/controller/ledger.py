@@ -22,7 +22,6 @@ class Ledger:
     def __init__(self, path: Path) -> None:
         self._path = path
         with self._open() as db:
-            db.execute("PRAGMA journal_mode=wal")
             db.execute(
                 "CREATE TABLE IF NOT EXISTS runs"
                 " (second INTEGER PRIMARY KEY, state TEXT, fence INTEGER, by TEXT)"

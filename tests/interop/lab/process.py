@@ -64,7 +64,8 @@ class Process:
             async with asyncio.timeout(within):
                 while (found := check()) is None:
                     if self._silent:
-                        raise AssertionError(f"{self.name} ended while it was expected: {what}")
+                        ended = f"{self.name} ended while it was expected: {what}"
+                        raise AssertionError(f"{ended}\n{self.report()}")
                     await self._wait_for_news()
                 return found
         except TimeoutError:

@@ -1,23 +1,24 @@
 """examples/controller: a scheduler whose leading instance is killed, and another goes on."""
 
+import asyncio
 import sqlite3
-from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 
 import pytest
 
 from examples.controller.ledger import Ledger
 from tests.interop.engine import scheduler
+from tests.support.waiting import nothing_happens
 
 
-def test_a_scheduler_starts_while_another_creates_the_ledger(tmp_path):
+async def test_a_scheduler_starts_while_another_creates_the_ledger(tmp_path):
     path = tmp_path / "ledger.db"
-    with ThreadPoolExecutor() as threads, closing(sqlite3.connect(path)) as other:
+    with closing(sqlite3.connect(path)) as other:
         other.execute("BEGIN IMMEDIATE")
-        opening = threads.submit(Ledger, path)
-        wait([opening], timeout=0.3)
+        opening = asyncio.create_task(asyncio.to_thread(Ledger, path))
+        await nothing_happens(opening, seconds=0.3)
         other.commit()
-        assert opening.result().rows() == []
+        assert (await opening).rows() == []
 
 
 @pytest.mark.cell(6, seconds=30)

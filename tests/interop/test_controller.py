@@ -11,6 +11,7 @@ from tests.interop.engine import scheduler
 from tests.support.waiting import nothing_happens
 
 
+@pytest.mark.cell(1, seconds=1)
 async def test_a_scheduler_starts_while_another_creates_the_ledger(tmp_path):
     path = tmp_path / "ledger.db"
     with closing(sqlite3.connect(path)) as other:

@@ -25,6 +25,8 @@ type disk struct {
 	failsUntil   time.Time
 	failureRate  float64
 	isDamaged    bool
+
+	failingAppends int // so many of the next writes of entries fail
 }
 
 func newDisk() *disk {
@@ -87,11 +89,20 @@ func (d simDatabase) StoreLog(entry *raft.Log) error { return d.StoreLogs([]*raf
 
 func (d simDatabase) StoreLogs(entries []*raft.Log) error {
 	d.sync()
+	if d.failsAppend() {
+		return syscall.ENOSPC
+	}
 	return d.commit(func() {
 		for _, entry := range entries {
 			d.entries[entry.Index] = *entry
 		}
 	})
+}
+
+func (d simDatabase) failsAppend() bool {
+	defer d.p.lock()()
+	d.failingAppends--
+	return d.failingAppends >= 0
 }
 
 func (d simDatabase) DeleteRange(first, last uint64) error {

@@ -29,4 +29,5 @@ class Scenario:
 
     def node_settings(self) -> dict[str, Any]:
         seeds = [network.address(server) for server in range(faults.SERVERS)]
-        return {"seeds": seeds, "key": self._key, "state": True, "retry_join": 0.5}
+        # The servers start one after the other, so the first would wait for its seeds.
+        return {"seeds": seeds, "key": self._key, "state": True, "retry_join": 0.5, "seed_wait": 0}

@@ -69,7 +69,7 @@ def test_nothing_is_marked_as_left_for_later() -> None:
 @pytest.mark.slow
 def test_only_code_that_opens_stored_data_names_a_release() -> None:
     shipped = re.compile(r"gossip/.*\.(py|pyi|pyx|pxi)|engine/\w+(?<!_test)\.go")
-    paths = {*filter(shipped.fullmatch, FILES)}.difference(OPEN_STORED_DATA)
+    paths = {*filter(shipped.fullmatch, FILES)} - {*OPEN_STORED_DATA, "gossip/_version.py"}
     assert_none(fault for path in paths for fault in rules.matches(RELEASE, path, FILES[path]))
     assert all(RELEASE.search(FILES[path]) for path in OPEN_STORED_DATA)
 

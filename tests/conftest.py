@@ -51,13 +51,14 @@ def put_the_checkout_in_its_place() -> None:
         sys.path[:] = [entry for entry in sys.path if entry not in first] + [str(ROOT)]
 
 
-def let_children_be_interrupted() -> None:
-    """Where SIGINT is ignored, as in `pytest &` of a script, it still is here, but not in children.
+def let_children_get_signals() -> None:
+    """`nohup pytest &` ignores SIGHUP and SIGINT. They still are ignored here, but not in children.
 
     What is ignored is inherited by the program that a child executes; what is handled is not.
     """
-    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-        signal.signal(signal.SIGINT, lambda *_: None)
+    for number in signal.SIGHUP, signal.SIGINT:
+        if signal.getsignal(number) is signal.SIG_IGN:
+            signal.signal(number, lambda *_: None)
 
 
 def import_the_package_unchanged() -> None:
@@ -102,7 +103,7 @@ pytest_plugins = [
 ]
 
 gc.set_threshold(50_000)  # with the default, the collector takes a tenth of the time
-let_children_be_interrupted()
+let_children_get_signals()
 put_the_checkout_in_its_place()
 import_the_package_unchanged()
 PACKAGE = tested_package()

@@ -31,7 +31,7 @@ from gossip.agent.settings import AgentConfig
 from gossip.catalog import subprocesses
 from gossip.cli.main import main
 from gossip.rpc import Client
-from tests.support.agent_process import HEARS_HANGUPS, PATIENCE, agent, run
+from tests.support.agent_process import PATIENCE, PROGRAM, agent, run
 from tests.support.nodes import SLOW_ENOUGH, next_of, node, serf_node
 from tests.support.waiting import until
 
@@ -390,7 +390,7 @@ async def test_an_agent_whose_output_is_on_a_full_disk_goes_on(tmp_path: Path, e
     log = tmp_path / "a.log"
     options = "--name a --bind 127.0.0.1:0 --serve off --http 127.0.0.1:0 --log-level info"
     line = f'exec "$@" agent {options} --log-file "$0" > /dev/full {errors}'
-    a = await asyncio.create_subprocess_exec("sh", "-c", line, log, *HEARS_HANGUPS)
+    a = await asyncio.create_subprocess_exec("sh", "-c", line, log, *PROGRAM)
     try:
         await appears(log, "events cannot be printed: No space left on device")
         a.send_signal(signal.SIGHUP)
@@ -407,7 +407,7 @@ async def test_an_agent_ends_when_a_parent_closes_the_socket_that_serves_as_its_
     reader.close()
     with output:
         options = "agent --name a --bind 127.0.0.1:0 --serve off"
-        a = await asyncio.create_subprocess_exec(*HEARS_HANGUPS, *options.split(), stdout=output)
+        a = await asyncio.create_subprocess_exec(*PROGRAM, *options.split(), stdout=output)
     try:
         assert await a.wait() == 1
     finally:
@@ -423,7 +423,7 @@ async def test_an_agent_whose_journal_has_stopped_goes_on_and_ends_with_code_0(t
     journal, output = socket.socketpair()
     journal.close()
     with output:
-        command = *HEARS_HANGUPS, *options.split(), log
+        command = *PROGRAM, *options.split(), log
         buffered = os.environ | {"PYTHONUNBUFFERED": ""}
         a = await asyncio.create_subprocess_exec(
             *command, stdout=output, stderr=output, env=buffered
@@ -524,5 +524,5 @@ async def test_an_agent_raises_its_soft_limit_of_open_files(hard: int, wanted: i
     if resource.getrlimit(resource.RLIMIT_NOFILE)[1] < hard:
         pytest.skip("the hard limit of this machine is too low")
     limited = "sh", "-c", f'ulimit -Sn 1024; ulimit -Hn {hard}; exec "$@"', "sh"
-    async with agent(begin=(*limited, *HEARS_HANGUPS)) as a:
+    async with agent(begin=(*limited, *PROGRAM)) as a:
         assert resource.prlimit(a.process.pid, resource.RLIMIT_NOFILE) == (wanted, hard)

@@ -13,8 +13,6 @@ from typing import Any
 
 PROGRAM = [sys.executable, "-m", "gossip"]
 PATIENCE = 30.0
-# Who runs the tests under nohup has hangups ignored, and so would the agents.
-HEARS_HANGUPS = ["env", "--default-signal=HUP", *PROGRAM]
 
 
 class Agent:
@@ -48,7 +46,7 @@ class Agent:
 
 @asynccontextmanager
 async def agent(
-    *arguments: str, begin: Sequence[str] = HEARS_HANGUPS, **environment: str
+    *arguments: str, begin: Sequence[str] = PROGRAM, **environment: str
 ) -> AsyncIterator[Agent]:
     """A started agent on a port of its own. It serves only what it is asked to."""
     process = await asyncio.create_subprocess_exec(

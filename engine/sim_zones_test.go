@@ -75,9 +75,6 @@ func (c *cluster) checkSpread() {
 
 // zoneStory plays with the voters a, b and c, and with spares. Each letter is the zone of one machine.
 func zoneStory(t *testing.T, zones string, play func(c *cluster)) {
-	if testing.Short() {
-		t.Skip("-short leaves the simulation out")
-	}
 	simulate(t, *simFirst, func(c *cluster) {
 		c.zonesDecide = true
 		for _, zone := range zones {

@@ -5,7 +5,7 @@ The package's metadata would not do: pip replaces that while the processes of th
 
 from __future__ import annotations
 
-_VERSION = "0.15.0"
+_VERSION = "0.16.0.dev0"
 
 
 def version() -> str:

@@ -6,8 +6,7 @@ from datetime import datetime
 from zoneinfo import ZoneInfo
 
 import gossip
-from tests.recorded.shop import SECONDS_MAX, node_with
-from tests.support.both_releases import entries_of
+from tests.recorded.shop import SECONDS_MAX, entries_of, node_with
 
 AT = datetime(2030, 3, 30, 9, tzinfo=ZoneInfo("Europe/Paris"))
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import gossip
 from gossip.sim import scenario
-from tests.recorded import diary, shop
+from tests.recorded import diary, ledger, shop
 from tests.recorded.recordings import has, host, records_of
 from tests.support.waiting import until
 
@@ -132,6 +132,8 @@ async def fill_store(store, version):
     """Returns the last slot of the shop's job."""
     if has(version, "diary"):
         await diary.fill(store)
+    if has(version, "ledger"):
+        await ledger.fill(store)
     return await shop.fill(store)
 
 

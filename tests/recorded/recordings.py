@@ -30,6 +30,7 @@ FIRST_RELEASE = {
     "diary": "0.14.0",
     "denials of files": "0.14.0",
     "keys before raft": "0.14.0",
+    "ledger": "0.15.0",
 }
 RECORDS = {"flag": b"on", "binär": bytes(range(256)), "empty": b"", "large": b"large" * 20_000}
 

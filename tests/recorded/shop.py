@@ -13,7 +13,6 @@ from uuid import UUID
 
 import gossip
 from tests.recorded.recordings import RECORDS, has
-from tests.support.both_releases import entries_of
 from tests.support.waiting import until
 
 T = TypeVar("T")
@@ -63,6 +62,15 @@ ORDER = Order(
 ORDERS = {"ann": [ORDER], "zoë": [ORDER] * 300, 7: [ORDER] * 2, "none": [], b"\xff": [ORDER]}
 COUPONS = {"redeemed": None, "initial": 10, "added": 30}
 TAKEN = {"ann": 3, "bo": LIMIT - 1, "never": 0}
+
+
+def entries_of(key, value, initial=()):
+    """Returns the mapping and the options that declare it. Releases before 0.15.0 take a dict."""
+    if hasattr(gossip, "Entries"):
+        entries = gossip.Entries[key, value](initial)
+        return entries, {"handover": entries}
+    entries = dict(initial)
+    return entries, {"handover": entries, "handover_type": dict[key, value]}
 
 
 class Shop:

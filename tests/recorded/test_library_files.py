@@ -10,7 +10,7 @@ import pytest
 
 import gossip
 from gossip.sim import scenario
-from tests.recorded import diary, library, shop
+from tests.recorded import diary, ledger, library, shop
 from tests.recorded.recordings import (
     FOLDER,
     ROOT,
@@ -112,3 +112,17 @@ async def test_the_stored_names_refuse_a_version_that_has_renamed_a_field(versio
     store = unpack(version, "store", tmp_path) / "store"
     with pytest.raises(gossip.StateError, match=r"cannot start: .*\btext\b"):
         await diary.read(store, diary.RenamedField)
+
+
+@pytest.mark.parametrize("version", releases_with("ledger"))
+async def test_a_stored_entry_that_broke_its_annotation_is_whole(version, tmp_path):
+    store = unpack(version, "store", tmp_path) / "store"
+    account = await ledger.read(store, ledger.CorrectedAccount)
+    assert account == ledger.CorrectedAccount(ledger.BALANCE, ledger.FEES)
+
+
+@pytest.mark.parametrize("version", releases_with("ledger"))
+async def test_the_stored_schema_refuses_a_version_that_reads_a_dict_as_a_class(version, tmp_path):
+    store = unpack(version, "store", tmp_path) / "store"
+    with pytest.raises(gossip.StateError, match="reads a dict as a class"):
+        await ledger.read(store, ledger.FeesAsClass)

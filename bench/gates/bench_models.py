@@ -27,7 +27,6 @@ import gossip
 from bench.support.figures import Figures
 from bench.support.messages import JSON, START, Message, State, messages
 from gossip._app.values.codec import Codec
-from tests.support.both_releases import entries_of
 
 ROUNDS = 21
 HISTORY = messages(1000)
@@ -117,9 +116,9 @@ def test_a_call_that_returns_models(benchmark: Any, figures: Figures) -> None:
 
 async def stored_models(folder: Path, count: int) -> dict[str, float]:
     app, history = gossip.App("chat"), messages(count)
-    rooms, handover = entries_of(str, list[Message])
+    rooms = gossip.Entries[str, list[Message]]()
 
-    @app.function(**handover)
+    @app.function(handover=rooms)
     async def last(room: str, change: bool) -> Message:
         lines = rooms.setdefault(room, history)
         if change:

@@ -16,7 +16,6 @@ from typing import Any
 
 import gossip
 from bench.peers.counted_values import round_trip
-from tests.support.both_releases import entries_of
 
 HOUR = 3600
 PATIENCE = 60  # seconds, for a busy machine
@@ -54,9 +53,9 @@ def declare_echo(app: gossip.App) -> Call:
 
 
 def declare_counter(app: gossip.App) -> Call:
-    views, handover = entries_of(str, int)
+    views = gossip.Entries[str, int]()
 
-    @app.function(timeout=PATIENCE, **handover)
+    @app.function(timeout=PATIENCE, handover=views)
     async def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]
@@ -86,8 +85,8 @@ async def due_call() -> AsyncIterator[Call]:
     """A call in the owner makes its entry due, beside 1,000 that wait."""
     app, ended = gossip.App("site"), asyncio.Event()
     waiting = {str(number): time.time() + HOUR for number in range(1000)}
-    holds, handover = entries_of(str, float, waiting)
-    function = partial(app.function, serial=True, timeout=PATIENCE, **handover)
+    holds = gossip.Entries[str, float](waiting)
+    function = partial(app.function, serial=True, timeout=PATIENCE, handover=holds)
 
     @function()
     async def hold(seat: str) -> None:

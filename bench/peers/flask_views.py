@@ -23,12 +23,11 @@ def application(count: Callable[[str], object]) -> flask.Flask:
 def with_gossip() -> flask.Flask:
     import gossip.blocking
     from gossip.contrib.flask import init_app
-    from tests.support.both_releases import entries_of
 
     site = gossip.blocking.App("site")
-    views, handover = entries_of(str, int)
+    views = gossip.Entries[str, int]()
 
-    @site.function(**handover, serial=True)
+    @site.function(handover=views, serial=True)
     def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]

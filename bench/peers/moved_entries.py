@@ -11,21 +11,20 @@ import time
 from contextlib import AsyncExitStack
 
 import gossip
-from tests.support.both_releases import entries_of, local
 
 ENTRIES = 100_000
 
 
 async def start(stack: AsyncExitStack, node: gossip.Node) -> dict[str, int]:
     app = gossip.App("site")
-    views, handover = entries_of(str, int)
+    views = gossip.Entries[str, int]()
 
-    @app.function(**handover)
+    @app.function(handover=views)
     async def count(page: str) -> int:
         return views[page]
 
     await stack.enter_async_context(app.run(node))
-    return local(views)
+    return views.local
 
 
 async def seconds_of_handover(entries: int) -> float:

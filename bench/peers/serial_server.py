@@ -7,13 +7,12 @@ import json
 import sys
 
 import gossip
-from tests.support.both_releases import entries_of
 
 app = gossip.App("bench")
-counts, handover = entries_of(int, int)
+counts = gossip.Entries[int, int]()
 
 
-@app.function(serial=True, **handover)
+@app.function(serial=True, handover=counts)
 async def add(key: int) -> int:
     count = counts.get(key, 0)
     await asyncio.sleep(0)

@@ -23,12 +23,11 @@ def application(with_gossip: bool) -> FastAPI:
     if with_gossip:
         import gossip
         from gossip.contrib.fastapi import lifespan
-        from tests.support.both_releases import entries_of
 
         site = gossip.App("site")
         app = FastAPI(lifespan=lifespan(gossip.Node, site))
-        _, handover = entries_of(str, int)
-        count = site.function(**handover)(count_alone).at_owner
+        views = gossip.Entries[str, int]()
+        count = site.function(handover=views)(count_alone).at_owner
     else:
         app = FastAPI()
         count = count_alone

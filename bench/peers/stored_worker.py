@@ -22,7 +22,6 @@ import uvloop
 
 import gossip
 from bench.support import memory
-from tests.support.both_releases import entries_of, local
 
 PAGES = 200
 Call = Callable[[str], Awaitable[int]]
@@ -30,14 +29,14 @@ Call = Callable[[str], Awaitable[int]]
 
 def counter() -> tuple[gossip.App, Call, dict[str, int]]:
     app = gossip.App("site")
-    views, handover = entries_of(str, int)
+    views = gossip.Entries[str, int]()
 
-    @app.function(**handover)
+    @app.function(handover=views)
     async def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]
 
-    return app, count.at_owner, local(views)
+    return app, count.at_owner, views.local
 
 
 async def main(pools: dict[str, Any]) -> None:

@@ -20,12 +20,11 @@ import uvicorn
 import uvloop
 
 import gossip
-from tests.support.both_releases import entries_of
 
 KEY = hashlib.sha256(b"bench").digest()
 
 site = gossip.App("site")
-views, handover = entries_of(str, int)
+views = gossip.Entries[str, int]()
 
 
 async def count_here(page: str) -> int:
@@ -33,7 +32,7 @@ async def count_here(page: str) -> int:
     return views[page]
 
 
-count = site.function(**handover)(count_here)
+count = site.function(handover=views)(count_here)
 
 
 async def serve(descriptor: str, *seeds: str) -> None:

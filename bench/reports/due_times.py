@@ -32,7 +32,6 @@ from typing import Any, NamedTuple
 
 import gossip
 from bench.support import children
-from tests.support.both_releases import entries_of, local
 
 WAITING, BURST, SAMPLES, DAY = 100_000, 10_000, 1000, 86400.0
 SECONDS_MAX = 900
@@ -51,13 +50,13 @@ class Timers(NamedTuple):
 @asynccontextmanager
 async def ours(store: str) -> AsyncIterator[Timers]:
     app = gossip.App("bench")
-    holds, handover = entries_of(str, float)
+    holds = gossip.Entries[str, float]()
 
-    @app.function(serial=True, timeout=SECONDS_MAX, **handover)
+    @app.function(serial=True, timeout=SECONDS_MAX, handover=holds)
     async def hold(seat: str, until: float) -> None:
         holds[seat] = until
 
-    @app.function(serial=True, due=lambda until: until, **handover)
+    @app.function(serial=True, due=lambda until: until, handover=holds)
     async def release(seat: str) -> None:
         del holds[seat]
         ended[seat] = time.time()
@@ -73,7 +72,7 @@ async def ours(store: str) -> AsyncIterator[Timers]:
 
     def is_idle() -> bool:
         return bool(
-            node.stats().apps["bench"]["function"]["release"]["due_entries"] == len(local(holds))
+            node.stats().apps["bench"]["function"]["release"]["due_entries"] == len(holds.local)
         )
 
     async with gossip.Node(bind="127.0.0.1:0", store=store) as node, app.run(node):

@@ -21,7 +21,6 @@ import gossip
 import gossip.sim
 from bench.support import manual
 from tests.app.pool import Pool, on
-from tests.support.both_releases import entries_of, local
 
 RTT = 0.03
 SAMPLES = 21
@@ -38,13 +37,13 @@ OPERATIONS = {
 
 
 def declare(app: gossip.App, worker: Any) -> None:
-    views, handover = entries_of(int, int)
+    views = gossip.Entries[int, int]()
 
     @app.function()
     async def greet() -> None:
         pass
 
-    @app.function(**handover)
+    @app.function(handover=views)
     async def count(page: int) -> None:
         views[page] = views.get(page, 0) + 1
 
@@ -53,7 +52,7 @@ def declare(app: gossip.App, worker: Any) -> None:
         return item
 
     worker.settings = {"store": "site"}
-    worker.views = local(views)
+    worker.views = views.local
     worker.greet = greet
     worker.count = count
     worker.price = price

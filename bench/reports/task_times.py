@@ -21,7 +21,6 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import uvloop
 
 import gossip
-from tests.support.both_releases import entries_of, local
 
 WORKERS, KEYS, MANY_KEYS = 6, 300, 10_000
 SECONDS_MAX = 120
@@ -32,11 +31,11 @@ def fleet(
 ) -> tuple[gossip.App, gossip.Function[[], None]]:
     """The forms are `few`, `list` and `dict`. The function fills the dict, unchecked."""
     app = gossip.App("bench")
-    entries, handover = entries_of(int, int)
+    entries = gossip.Entries[int, int]()
 
-    @app.function(**handover)
+    @app.function(handover=entries)
     async def fill() -> None:
-        local(entries).update(dict.fromkeys(range(MANY_KEYS), 0))
+        entries.local.update(dict.fromkeys(range(MANY_KEYS), 0))
 
     @app.task(keys={"few": range(KEYS), "list": range(MANY_KEYS), "dict": entries}[form])
     async def poll(key: int) -> None:

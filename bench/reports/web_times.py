@@ -40,7 +40,6 @@ import uvloop
 import gossip
 from bench.support import lab
 from gossip.catalog import Services
-from tests.support.both_releases import entries_of
 
 MEMBERS, APP_MEMBERS, CONNECTIONS, RESTART_SECONDS, TURN_SECONDS = 50, 8, 4, 0.5, 0.1
 PATIENCE = 60
@@ -58,9 +57,9 @@ def site() -> gossip.App:
     """An app with a function, a limit, a cache and a job, which no request uses."""
     app = gossip.App("site")
     app.limit("logins", 5, per=60)
-    _, handover = entries_of(str, int)
+    views = gossip.Entries[str, int]()
 
-    @app.function(**handover)
+    @app.function(handover=views)
     async def count(page: str) -> None: ...
 
     @app.cache(ttl=60)

@@ -14,22 +14,21 @@ from functools import partial
 
 import gossip
 import gossip.consensus
-from tests.support.both_releases import entries_of
 from tests.support.waiting import repeat
 
 KEYS = [f"cart-{number}" for number in range(30)]
 SECONDS_MAX = 50
 
 app = gossip.App("shop")
-carts, handover = entries_of(str, list[str])
+carts = gossip.Entries[str, list[str]]()
 
 
-@app.function(timeout=SECONDS_MAX, **handover)
+@app.function(timeout=SECONDS_MAX, handover=carts)
 async def add(cart: str, item: str) -> None:
     carts.setdefault(cart, []).append(item)
 
 
-@app.function(timeout=SECONDS_MAX, **handover)
+@app.function(timeout=SECONDS_MAX, handover=carts)
 async def items(cart: str) -> list[str]:
     return carts.get(cart, [])
 

@@ -12,18 +12,17 @@ import time
 from contextlib import contextmanager
 
 import gossip
-from tests.support.both_releases import entries_of
 from tests.support.waiting import fault_lasts, stall
 
 CLEAN_UP_SECONDS = 0.05
 DEVICES = [f"device-{number}" for number in range(30)]
 
 app = gossip.App("fleet")
-runs, handover = entries_of(str, int)
+runs = gossip.Entries[str, int]()
 """For each room, how many of its tasks have ended in an orderly way."""
 
 
-@app.function(timeout=50, **handover)
+@app.function(timeout=50, handover=runs)
 async def open_room(room: str) -> int:
     return runs.setdefault(room, 0)
 

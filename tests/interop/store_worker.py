@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 from datetime import date, datetime
 
 import gossip
-from tests.support.both_releases import entries_of
 
 NAME = sys.argv[1]
 SECONDS_MAX = 50
@@ -23,23 +22,23 @@ class Room:
 
 
 app = gossip.App("chat")
-rooms, with_rooms = entries_of(str, Room)
-coupons, with_coupons = entries_of(str, int, {"used": 50, "unused": 10})
+rooms = gossip.Entries[str, Room]()
+coupons = gossip.Entries[str, int]({"used": 50, "unused": 10})
 logins = app.limit("logins", 10, per=30 * 86400)  # no count ends during a test
 
 
-@app.function(timeout=SECONDS_MAX, **with_rooms)
+@app.function(timeout=SECONDS_MAX, handover=rooms)
 async def say(room: str, line: str) -> tuple[str, list[str]]:
     rooms.setdefault(room, Room()).lines.append((date(2030, 1, 2), line))
     return NAME, [text for _, text in rooms[room].lines]
 
 
-@app.function(timeout=SECONDS_MAX, **with_rooms)
+@app.function(timeout=SECONDS_MAX, handover=rooms)
 async def close(room: str) -> None:
     del rooms[room]
 
 
-@app.function(timeout=SECONDS_MAX, expire_after=3600, **with_coupons)
+@app.function(timeout=SECONDS_MAX, expire_after=3600, handover=coupons)
 async def coupon(code: str, redeem: bool) -> int:
     return coupons.pop(code, 0) if redeem else coupons.get(code, 0)
 

@@ -13,7 +13,6 @@ from pathlib import Path
 
 import gossip
 import gossip.blocking
-from tests.support.both_releases import entries_of
 from tests.support.entry_history import apply
 from tests.support.waiting import stall, until
 
@@ -21,7 +20,7 @@ socket.gethostname = lambda: Path.cwd().name  # a network namespace has no host 
 MEMBERS = int(os.environ.get("MEMBERS_AT_START", "1"))
 SETTINGS = json.loads(os.environ.get("NODE_SETTINGS", "{}"))
 OPTION = {"failover": True} if "FAILOVER" in os.environ else {}
-lists, handover = entries_of(str, list[int])
+lists = gossip.Entries[str, list[int]]()
 
 
 def act(key: str, kind: str, number: int) -> list[int]:
@@ -77,7 +76,7 @@ def asgi():
     if "FAILOVER" in os.environ:
         add_job(site)
 
-    @site.function(timeout=3, **handover, **OPTION)
+    @site.function(timeout=3, handover=lists, **OPTION)
     async def change(key: str, kind: str, number: int) -> list[int]:
         return act(key, kind, number)
 
@@ -114,7 +113,7 @@ def asgi():
 def wsgi():
     site = gossip.blocking.App("site")
 
-    @site.function(timeout=3, serial=False, **handover)
+    @site.function(timeout=3, serial=False, handover=lists)
     def change(key: str, kind: str, number: int) -> list[int]:
         with lock:
             return act(key, kind, number)

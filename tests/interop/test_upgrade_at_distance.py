@@ -11,7 +11,6 @@ from contextlib import closing, suppress
 import pytest
 
 from tests.interop.lab.releases import KEY, LAST, START_SECONDS, site_of
-from tests.support.both_releases import with_plain_dict
 from tests.support.links import Network
 from tests.support.manual import block
 from tests.support.waiting import at_rate
@@ -41,8 +40,7 @@ class Worker:
             "GOSSIP_SEEDS": seeds,
             "GOSSIP_KEY": KEY,
         }
-        module = "earlier_views" if release else "views"
-        command = sys.executable, "-m", "uvicorn", f"{module}:app", "--port", port
+        command = sys.executable, "-m", "uvicorn", "views:app", "--port", port
         with self.log.open("w") as log:
             options = {"cwd": folder, "env": variables, "stderr": log}
             self.process = host.popen(*command, "--log-level=warning", **options)
@@ -102,7 +100,6 @@ class Load:
 def test_upgraded_workers_admit_each_request_and_no_count_is_wrong(release, tmp_path):
     assert LIMIT in PROGRAM
     (tmp_path / "views.py").write_text(PROGRAM)
-    (tmp_path / "earlier_views.py").write_text(with_plain_dict(PROGRAM))
     workers = []
     with Network(rtt=0.03, mbit=100) as network, ThreadPoolExecutor(3 * RATE) as threads:
         hosts = [network.host() for _ in range(3)]

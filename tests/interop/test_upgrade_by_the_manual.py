@@ -8,7 +8,6 @@ import asyncio
 import base64
 import contextlib
 import os
-import re
 import signal
 import sys
 import tempfile
@@ -40,7 +39,7 @@ from gossip.contrib.fastapi import lifespan
 site = gossip.App("site")
 app = FastAPI(lifespan=lifespan(gossip.Node, site))
 logins = site.limit("logins", {LIMIT}, per=86400 * 30)
-views: dict[str, int] = {{}}
+views = gossip.Entries[str, int]()
 
 @site.function(handover=views)
 async def count(page: str) -> int:
@@ -74,6 +73,7 @@ class Machine:
         self.agent = Agent(f"m{number}", self.host, folder, *options)
         self.folder = self.agent.folder
         self.folder.mkdir()
+        (self.folder / "views.py").write_text(PROGRAM)
         self.path = f"{self.folder}/engine:{self.folder}/library"
         seeds = ",".join(network.host(each + 1) for each in range(MACHINES))
         key = base64.b64encode(bytes.fromhex(KEY)).decode()
@@ -87,27 +87,21 @@ class Machine:
         }
         self.agent_log = []
 
-    def install(self, release, program):
+    def install(self, release):
         for name, site in ("engine", engine_site(release)), ("library", site_of(release)):
             (self.folder / "next").symlink_to(site)
             (self.folder / "next").replace(self.folder / name)
-        (self.folder / "views.py").write_text(program)
 
-    async def python(self, *arguments, **variables):
-        """Returns the exit code and the output."""
+    async def gossip(self, command):
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, *arguments),
+            *(sys.executable, "-m", "gossip", *command.split()),
             cwd=self.folder,
-            env=os.environ | self.variables | variables,
+            env=os.environ | self.variables,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
         )
         output, _ = await process.communicate()
-        return process.returncode, output.decode()
-
-    async def gossip(self, command):
-        code, output = await self.python("-m", "gossip", *command.split())
-        assert code == 0, output
+        assert process.returncode == 0, output.decode()
 
     async def start_agent(self):
         variables = (f"{name}={value}" for name, value in self.for_agent.items())
@@ -189,12 +183,6 @@ class Load:
         await asyncio.gather(*self.clients)
 
 
-async def rewritten_as_the_error_says(machine):
-    code, output = await machine.python("views.py", PYTHONPATH=str(site_of(None)))
-    assert code == 1
-    return PROGRAM.replace(*re.search("replace `(.*)` with `(.*)`", output).groups())
-
-
 @pytest.mark.cell(MACHINES * (WORKERS + 3), seconds=60)
 @last_release
 async def test_a_site_with_agents_is_upgraded_and_rolled_back_and_loses_nothing(release):
@@ -204,7 +192,7 @@ async def test_a_site_with_agents_is_upgraded_and_rolled_back_and_loses_nothing(
         machines = [Machine(folder, each + 1, network) for each in range(MACHINES)]
         first = machines[0]
         for machine in machines:
-            machine.install(release, PROGRAM)
+            machine.install(release)
             stack.push(lambda _, error, __, it=machine.agent: error and error.add_note(it.report()))
             stack.push_async_callback(machine.agent.close)
         await asyncio.gather(*(each.start_agent() for each in machines))
@@ -230,12 +218,11 @@ async def test_a_site_with_agents_is_upgraded_and_rolled_back_and_loses_nothing(
             assert len((await machine.agent.says("health/service/db?passing")).json) == 1
 
         await check(first)
-        new_program = await rewritten_as_the_error_says(first)
         await first.gossip(f"store backup {folder}/backup")
         await first.gossip(f"snapshot save {folder}/snapshot")
-        for version, program in (None, new_program), (release, PROGRAM):
+        for version in None, release:
             for machine in machines:
-                machine.install(version, program)
+                machine.install(version)
                 await machine.restart_agent()
                 await check(machine)
                 await machine.reload_server()

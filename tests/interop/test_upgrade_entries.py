@@ -1,7 +1,8 @@
-"""A service with a plain dict and the last release is upgraded in place to `Entries` and today's
-package, by real web servers and under requests. Each count is checked."""
+"""A service with entries is upgraded in place from the last release to today's package, by real web
+servers and under requests. Each count is checked."""
 
 import contextlib
+import re
 import shutil
 import signal
 from pathlib import Path
@@ -12,7 +13,6 @@ from tests.interop.lab.counting_load import Load
 from tests.interop.lab.releases import last_release, site_of
 from tests.interop.lab.site import MODULE, SERVERS, WORKERS, site_with
 from tests.interop.lab.web_server import SECONDS_MAX
-from tests.support.both_releases import with_plain_dict
 from tests.support.manual import ROOT, block
 from tests.support.processes import need
 from tests.support.waiting import until
@@ -29,6 +29,12 @@ NEW_LINE = "replace `views: dict[str, int] = {}` with `views = gossip.Entries[st
 
 # Only three run at a time, because in a reload the new workers must start within 25 s.
 pytestmark = [pytest.mark.cell(processes=10, seconds=20), last_release]
+
+
+def with_plain_dict(source):
+    source, count = re.subn(r" = gossip\.Entries(\[.*\])\(\)", r": dict\1 = {}", source)
+    assert count == 1, source
+    return source
 
 
 def with_handover_type(source):
@@ -113,11 +119,10 @@ async def test_no_count_is_wrong_while_each_worker_is_upgraded_and_rolled_back(
     release, server, stored
 ):
     source = SERVICES[server][1]
-    before = with_plain_dict(source)
-    async with service_of(server, release, before, stored=stored) as service:
+    async with service_of(server, release, source, stored=stored) as service:
         machine = service.machine
-        for version, program in (None, source), (release, before):
-            service.install(version, program)
+        for version in None, release:
+            service.install(version, source)
             for replaced, worker in enumerate(machine.workers(), 1):
                 await machine.end_worker(worker, signal.SIGTERM)
                 assert service.workers_of(version) == replaced
@@ -126,9 +131,9 @@ async def test_no_count_is_wrong_while_each_worker_is_upgraded_and_rolled_back(
 
 
 @pytest.mark.parametrize("server", SERVICES)
-async def test_a_reload_with_the_edit_keeps_all_counts(release, server):
+async def test_a_reload_keeps_all_counts(release, server):
     source = SERVICES[server][1]
-    async with service_of(server, release, with_plain_dict(source)) as service:
+    async with service_of(server, release, source) as service:
         await service.upgrade(source)
         assert "Traceback" not in service.machine.log()
 
@@ -136,21 +141,19 @@ async def test_a_reload_with_the_edit_keeps_all_counts(release, server):
 @pytest.mark.parametrize(
     ("server", "stored"), [*((it, False) for it in SERVICES), ("django", True)]
 )
-async def test_a_reload_without_the_edit_shows_the_line_and_keeps_all_counts(
+async def test_a_reload_with_a_plain_dict_shows_the_line_and_keeps_all_counts(
     release, server, stored
 ):
     source = SERVICES[server][1]
-    before = with_plain_dict(source)
-    async with service_of(server, release, before, stored=stored) as service:
-        await service.upgrade_in_vain(before, NEW_LINE)
+    async with service_of(server, release, source, stored=stored) as service:
+        await service.upgrade_in_vain(with_plain_dict(source), NEW_LINE)
         await service.upgrade(source)
 
 
 @pytest.mark.parametrize("server", ["uvicorn", "django"])
 async def test_reloads_with_a_leftover_handover_type_keep_all_counts(release, server):
     source = SERVICES[server][1]
-    before = with_handover_type(with_plain_dict(source))
-    async with service_of(server, release, before) as service:
-        await service.upgrade_in_vain(before, NEW_LINE)
+    async with service_of(server, release, source) as service:
+        await service.upgrade_in_vain(with_handover_type(with_plain_dict(source)), NEW_LINE)
         await service.upgrade_in_vain(with_handover_type(source), "remove `handover_type=`")
         await service.upgrade(source)

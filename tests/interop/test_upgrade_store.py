@@ -11,7 +11,6 @@ import pytest
 from tests.interop.lab.addresses import Network
 from tests.interop.lab.child import Child
 from tests.interop.lab.releases import COMPLAINTS, LAST, START_SECONDS, site_of
-from tests.support.manual import ROOT
 from tests.support.postgres import Postgres
 from tests.support.waiting import until
 
@@ -38,8 +37,7 @@ class Chat:
         worker = Child(f"w{len(self.workers)}")
         self.workers.append(worker)
         worker.address = f"{self._network.host(len(self.workers))}:7946"
-        path = f"PYTHONPATH={site_of(release)}:{ROOT}"
-        program = "env", path, sys.executable, "-P", str(PROGRAM)
+        program = "env", f"PYTHONPATH={site_of(release)}", sys.executable, "-P", str(PROGRAM)
         arguments = worker.name, worker.address, self._store, *(each.address for each in seeds)
         await worker.begin([*program, *arguments], lambda: worker.saw("started", START_SECONDS))
         self._stack.push_async_callback(worker.close)

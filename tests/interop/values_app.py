@@ -16,7 +16,6 @@ from uuid import UUID, uuid4
 import pydantic
 
 import gossip
-from tests.support.both_releases import entries_of
 
 
 class Author(pydantic.BaseModel):
@@ -59,23 +58,23 @@ def an_order(at):
 
 
 app = gossip.App("chat")
-rooms, with_rooms = entries_of(str, Room)
-orders, with_orders = entries_of(str, list[Order])
+rooms = gossip.Entries[str, Room]()
+orders = gossip.Entries[str, list[Order]]()
 
 
-@app.function(timeout=60, **with_orders)
+@app.function(timeout=60, handover=orders)
 async def order(customer: str, new: Order) -> list[Order]:
     orders.setdefault(customer, []).append(new)
     return orders[customer]
 
 
-@app.function(timeout=60, **with_rooms)
+@app.function(timeout=60, handover=rooms)
 async def say(room: str, line: str | Author | tuple[date, int]) -> Room:
     rooms.setdefault(room, Room()).lines.append(line)
     return rooms[room]
 
 
-@app.function(timeout=60, **with_rooms)
+@app.function(timeout=60, handover=rooms)
 async def grow(room: str, size: int) -> int:
     rooms.setdefault(room, Room()).lines.append("x" * size)
     return sum(map(len, rooms[room].lines))

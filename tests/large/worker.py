@@ -18,7 +18,6 @@ import time
 from pathlib import Path
 
 import gossip
-from tests.support.both_releases import entries_of, local
 
 PAGES = [f"page-{number}" for number in range(2000)]
 LATE_SECONDS = 8  # a call that has not begun gives up shortly before its timeout of 10 s
@@ -32,10 +31,10 @@ class Worker:
         self._records = os.open(folder / "records", os.O_WRONLY | os.O_APPEND)
         self._calls = set()
         self._site = gossip.App("site")
-        views, handover = entries_of(str, int)
-        self._views = local(views)
+        views = gossip.Entries[str, int]()
+        self._views = views.local
 
-        @self._site.function(**handover)
+        @self._site.function(handover=views)
         async def count(page: str) -> int:
             views[page] = views.get(page, 0) + 1
             return views[page]

@@ -6,7 +6,6 @@ from functools import partial
 import gossip
 from tests.compare.programs import aging
 from tests.compare.programs.trouble import Trouble
-from tests.support.both_releases import entries_of
 
 CALLS = 95
 
@@ -50,9 +49,9 @@ async def rush(aged, world):
 
 async def stored_counts(aged, world):
     def declare(app):
-        views, handover = entries_of(int, int)
+        views = gossip.Entries[int, int]()
 
-        @app.function(**handover)
+        @app.function(handover=views)
         async def count(page: int) -> None:
             views[page] = views.get(page, 0) + 1
 

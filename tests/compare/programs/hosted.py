@@ -11,7 +11,6 @@ from types import SimpleNamespace
 import gossip
 import gossip.blocking
 from gossip.catalog import Services, blocking
-from tests.support.both_releases import entries_of, local
 from tests.support.waiting import fault_lasts, stall
 
 PORT = 8000
@@ -23,9 +22,9 @@ _open_services = ExitStack()
 
 def declare(api):
     app = api.App("site")
-    views, handover = entries_of(str, int)
+    views = gossip.Entries[str, int]()
 
-    @app.function(timeout=30, **handover)
+    @app.function(timeout=30, handover=views)
     async def count(page: str) -> int:
         views[page] = views.get(page, 0) + 1
         return views[page]
@@ -39,7 +38,7 @@ def declare(api):
         stall(seconds)
 
     return SimpleNamespace(
-        app=app, views=local(views), count=count, work=work, work_in_thread=work_in_thread
+        app=app, views=views.local, count=count, work=work, work_in_thread=work_in_thread
     )
 
 

@@ -17,7 +17,6 @@ import gossip
 from gossip._store.model import model_at
 from tests.compare.programs import aging, faults
 from tests.compare.programs.trouble import Trouble
-from tests.support.both_releases import entries_of
 
 STORE = "postgresql://db/shop"  # in virtual time it is kept in memory
 CARTS = [f"cart {number}" for number in range(12)]
@@ -63,17 +62,17 @@ class Shop:
         self.slots = Counter()
 
     def declare(self, app):
-        entries, handover = entries_of(str, list[int])
+        entries = gossip.Entries[str, list[int]]()
 
         @app.cache(ttl=5)
         def product(number: int) -> int:
             return self.database.load(number)
 
-        @app.function(**handover)
+        @app.function(handover=entries)
         async def add(key: str, item: int) -> None:
             entries.setdefault(key, []).append(item)
 
-        @app.function(**handover)
+        @app.function(handover=entries)
         async def read(key: str) -> list[int]:
             return entries.get(key, [])
 

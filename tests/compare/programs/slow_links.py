@@ -10,7 +10,6 @@ import gossip
 from tests.app.pool import Pool, on
 from tests.compare.programs import aging
 from tests.compare.programs.trouble import Trouble
-from tests.support.both_releases import entries_of, local
 
 BANDWIDTH = 20e6
 LIMIT = 200
@@ -68,11 +67,11 @@ async def deploy(traffic, pause, world):
     has_ended = asyncio.Event()
 
     def declare(app, worker):
-        entries, handover = entries_of(int, bytes)
-        worker.entries = local(entries)
+        entries = gossip.Entries[int, bytes]()
+        worker.entries = entries.local
         worker.settings = {"topics": True}
 
-        @app.function(**handover)
+        @app.function(handover=entries)
         async def create(key: int) -> None:
             entries[key] = VALUE
 

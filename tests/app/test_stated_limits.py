@@ -1,6 +1,7 @@
 """An app takes exactly as much as docs/limits.md says, and no more."""
 
 import asyncio
+import time
 from contextlib import ExitStack
 
 import pytest
@@ -130,6 +131,36 @@ async def test_the_most_calls_of_a_function(world):
 
 
 @pytest.mark.slow
+@gossip.sim.test(seeds=1)
+async def test_nested_calls_that_can_borrow_have_twice_the_limit(world):
+    def with_nested_calls(app, worker):
+        declare(app, worker)
+
+        @app.function(timeout=100)
+        async def page(lends: bool) -> None:
+            await (worker.wait.at(worker.name) if lends else worker.open.wait())
+
+        @app.function(timeout=100)
+        async def count_refusals(owner: str, count: int) -> int:
+            calls = (page.at(owner, False) for _ in range(count))
+            results = await asyncio.gather(*calls, return_exceptions=True)
+            return sum(isinstance(each, gossip.UnavailableError) for each in results)
+
+        worker.page, worker.count_refusals = page, count_refusals
+
+    # One caller would keep most of the calls to itself.
+    owner, *callers = await Pool(world, with_nested_calls).add(21)
+    share = 2 * stated("in one member | {}; 128") // len(callers)
+    lender = on(owner, owner.page.at(owner.name, True))  # the call that makes it one too many
+    await asyncio.sleep(0.1)
+    counts = [on(each, each.count_refusals.at(each.name, owner.name, share)) for each in callers]
+    await asyncio.sleep(1)
+    owner.open.set()
+    await lender
+    assert sum(await asyncio.gather(*counts)) == 1
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("excess", [0, 1])
 @gossip.sim.test(seeds=1)
 async def test_the_most_bytes_of_waiting_arguments(world, excess):
@@ -169,6 +200,30 @@ async def test_the_most_keys_that_a_cache_loads(world):
         await on(a, a.pages.get(most))
     a.open.set()
     assert await asyncio.gather(*loads) == [*range(most)]
+
+
+@pytest.mark.slow
+@gossip.sim.test(seeds=1)
+async def test_the_fewest_and_the_most_threads_of_a_cache(world):
+    fewest, most = stated(", on {} to"), stated(" to {} threads")
+    begun = []
+
+    def with_plain_loads(app, worker):
+        @app.cache(ttl=60, timeout=100)
+        def pages(key: int) -> int:
+            begun.append(key)
+            time.sleep(80)
+            return key
+
+        worker.pages = pages
+
+    [a] = await Pool(world, with_plain_loads).add()
+    loads = [on(a, a.pages.get(key)) for key in range(most + 1)]
+    await asyncio.sleep(1)
+    assert len(begun) == fewest
+    await asyncio.sleep(75)
+    assert len(begun) == most
+    await asyncio.gather(*loads, return_exceptions=True)
 
 
 @pytest.mark.slow

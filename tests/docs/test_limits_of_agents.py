@@ -86,6 +86,18 @@ async def test_the_most_voters_and_the_largest_key_lock_and_value_of_a_group(wor
                     await refused
 
 
+@gossip.sim.test(seeds=1)
+async def test_the_largest_response_of_a_group(world):
+    most, size = stated("holds about {} MB of values") * 1_000_000, 200_000
+    async with gossip.Node("alone") as node, Group(node, directory="raft", expect=1) as group:
+        for number in range(most // size):
+            await group.map.set(str(number), bytes(size))
+        assert sum(len(each.value) for each in await group.map.list()) == most
+        await group.map.set("more", bytes(size))
+        with pytest.raises(gossip.RequestError, match="use a longer prefix"):
+            await group.map.list()
+
+
 @pytest.mark.slow
 @gossip.sim.test(seeds=1)
 async def test_the_largest_map_of_a_group(world):

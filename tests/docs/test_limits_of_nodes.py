@@ -9,6 +9,8 @@ import gossip
 import gossip.sim
 from gossip.catalog import KV, TTL, Services
 from tests.app.pool import Pool, on
+from tests.support import wire
+from tests.support.solo import Solo
 from tests.support.stated_limits import stated
 
 GUIDE = "docs/guide.md"
@@ -42,6 +44,21 @@ def test_the_guide_states_the_same_sizes():
     assert stated("It may have {} bytes", GUIDE) == stated("| user event | {} bytes as")
     assert stated("so {} bytes for its name", GUIDE) == stated("; {} always fit")
     assert stated("answer may have {} bytes", GUIDE) == stated("each answer | {} bytes")
+
+
+@pytest.mark.slow
+def test_the_most_members_of_a_pool():
+    most = stated("members of a pool | {};")
+    solo = Solo.start(max_members=gossip.NodeConfig().max_members)
+
+    def announce(number):
+        solo.hear(wire.alive(b"peer-%d" % number, bytes((11, *number.to_bytes(3))), 7946, 1))
+
+    for number in range(1, most):  # the node itself is the first member
+        announce(number)
+    assert (solo.swim.member_count, solo.dropped("members_full")) == (most, 0)
+    announce(most)
+    assert (solo.swim.member_count, solo.dropped("members_full")) == (most, 1)
 
 
 def test_the_longest_name_of_a_member():
@@ -234,6 +251,34 @@ async def test_the_most_bytes_of_all_records(world, limit, key, excess):
             (state.shared if key else state)[key or "own"] = b""
 
     await on(a, write())
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+@gossip.sim.test(seeds=1)
+async def test_the_most_bytes_that_a_publisher_queues_beside_its_largest_message(world, excess):
+    a, b = await start(world, 2, topics=True)
+    count = stated("it queues up to {} for each", "docs/topics.md") >> 20
+    sizes = [2 << 20, *[1 << 20] * (count - 1), (1 << 20) + excess]
+
+    async def send():
+        news = a.node.topic("news")
+        await world.until(lambda: news.publish(b"begin"))
+        await news.drain()
+        for size in sizes:
+            news.publish(bytes(size))
+        await news.drain()
+        news.publish(b"end")
+
+    async def receive():
+        received = []
+        async with b.node.topic("news") as news:
+            assert (await news.get(timeout=5)).data == b"begin"
+            while (data := (await news.get(timeout=5)).data) != b"end":
+                received.append(len(data))
+        return received
+
+    received, _ = await asyncio.gather(on(b, receive()), on(a, send()))
+    assert received == (sizes[:-1] if excess else sizes)
 
 
 @pytest.mark.parametrize("excess", [0, 1])

@@ -45,6 +45,7 @@ class Server:
         """peers: what gossip shows from the start."""
         self._first["peers"] = peers
         await self.engine.start()
+        await self.until(bool)  # `peer` needs the group, which comes with the first state
 
     async def _begun(self, answer: dict[str, Any]) -> None:
         self.id, self.port = answer["id"], answer["port"]

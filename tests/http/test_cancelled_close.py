@@ -1,0 +1,78 @@
+"""A `close()` that is cancelled, as by a timeout, still closes the sockets."""
+
+import asyncio
+import socket
+
+import pytest
+
+import gossip
+from gossip import rpc
+from gossip.mesh import Mesh
+from gossip.servers.http.wan.gateway import GatewayServer
+from tests.support.http_client import server
+from tests.support.mesh_pool import KEY, services
+from tests.support.nodes import serf_node
+from tests.support.waiting import SECONDS_MAX, until
+
+pytestmark = pytest.mark.sockets(runs=1)
+
+
+async def cancel_close(closable, steps=1):
+    """Lets `close()` run for some iterations of the loop, and cancels it."""
+    closing = asyncio.create_task(closable.close())
+    for _ in range(steps):
+        await asyncio.sleep(0)
+    assert closing.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await closing
+
+
+def assert_refused(address):
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection(address).close()
+
+
+@pytest.mark.parametrize("steps", range(1, 7))
+async def test_an_http_server_closes_its_port_and_its_connections(steps):
+    async with server("a") as served:
+        address = served.address
+        reader, writer = await asyncio.open_connection(*address)
+        writer.write(b"GET /v1/status/leader HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await reader.readuntil(b"\r\n\r\n")
+
+        await cancel_close(served, steps)
+        assert_refused(address)
+        await asyncio.wait_for(reader.read(), SECONDS_MAX)
+        writer.close()
+
+
+async def test_a_gateway_closes_its_port():
+    async with server("a") as served:
+        gateway = GatewayServer(served, None, gossip.Address("127.0.0.1", 0), None, "dc1")
+        await gateway.start()
+        await cancel_close(gateway)
+        assert_refused(("127.0.0.1", gateway.port))
+
+
+async def test_an_rpc_client_closes_its_connection():
+    async with serf_node("a") as node, rpc.Server(node, "127.0.0.1:0") as served:
+        client = await rpc.Client(str(served.address)).connect()
+        assert served._connections
+        await cancel_close(client)
+        await until(lambda: not served._connections)
+
+
+async def test_a_mesh_closes_its_port_while_it_waits_for_unsent_data():
+    async def never_read(reader, writer):
+        await asyncio.Event().wait()
+
+    async with services("a", key=KEY) as found, Mesh(found, "db") as db, Mesh(found, "web") as web:
+        await db.serve(never_read)
+        address = await web.serve(never_read)
+        _, writer = await web.connect("db")
+        writer.write(bytes(32 << 20))
+        writer.close()
+
+        await cancel_close(web)
+        assert_refused(address)
+        assert not web._connections

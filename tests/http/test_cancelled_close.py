@@ -8,9 +8,10 @@ import pytest
 import gossip
 from gossip import rpc
 from gossip.mesh import Mesh
+from gossip.servers.http import Server
 from gossip.servers.http.wan.gateway import GatewayServer
 from tests.support.http_client import server
-from tests.support.mesh_pool import KEY, services
+from tests.support.mesh_pool import KEY, call, echo, services
 from tests.support.nodes import serf_node
 from tests.support.waiting import SECONDS_MAX, until
 
@@ -32,7 +33,7 @@ def assert_refused(address):
         socket.create_connection(address).close()
 
 
-@pytest.mark.parametrize("steps", range(1, 7))
+@pytest.mark.parametrize("steps", range(1, 10))
 async def test_an_http_server_closes_its_port_and_its_connections(steps):
     async with server("a") as served:
         address = served.address
@@ -43,6 +44,24 @@ async def test_an_http_server_closes_its_port_and_its_connections(steps):
         await cancel_close(served, steps)
         assert_refused(address)
         await asyncio.wait_for(reader.read(), SECONDS_MAX)
+        writer.close()
+
+
+async def test_an_http_server_closes_the_connection_of_a_slow_request():
+    reloading, may_end = asyncio.Event(), asyncio.Event()
+
+    async def reload():
+        reloading.set()
+        await may_end.wait()
+
+    async with services("a") as found, Server(found, "127.0.0.1:0", on_reload=reload) as served:
+        reader, writer = await asyncio.open_connection(*served.address)
+        writer.write(b"PUT /v1/agent/reload HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        await asyncio.wait_for(reloading.wait(), SECONDS_MAX)
+
+        await cancel_close(served, steps=50)
+        assert await asyncio.wait_for(reader.read(), SECONDS_MAX) == b""
+        may_end.set()
         writer.close()
 
 
@@ -76,3 +95,15 @@ async def test_a_mesh_closes_its_port_while_it_waits_for_unsent_data():
         await cancel_close(web)
         assert_refused(address)
         assert not web._connections
+
+
+async def test_a_mesh_that_its_own_handler_closes_ends_its_calls():
+    async def close_mesh(reader, writer):
+        await web.close()  # cancels this handler
+
+    async with services("a", key=KEY) as found, Mesh(found, "db") as db, Mesh(found, "web") as web:
+        await db.serve(echo)
+        await web.serve(close_mesh)
+        async with call(web.connect("db")) as (reader, _), call(db.connect("web")):
+            with pytest.raises(ConnectionAbortedError, match="the mesh of web is closed"):
+                await asyncio.wait_for(reader.read(), SECONDS_MAX)

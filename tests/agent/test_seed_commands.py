@@ -10,11 +10,12 @@ import gossip
 from gossip._io.seed_resolver import SeedError
 from gossip.agent.config.merge_sources import load_settings
 from gossip.agent.seed_command import SeedCommand
+from gossip.catalog import subprocesses
 from gossip.rpc import Client
 from tests.support.agent_process import agent
 from tests.support.http_client import ask
 from tests.support.nodes import own_loopback, serf_node
-from tests.support.waiting import until
+from tests.support.waiting import SECONDS_MAX, until
 
 
 @pytest.mark.slow
@@ -75,6 +76,17 @@ def test_the_environment_of_an_agent_cannot_name_a_command():
 async def test_a_command_that_fails_gives_the_reason(command, reason):
     with pytest.raises(SeedError, match=reason):
         await SeedCommand(tuple(shlex.split(command)))()
+
+
+async def test_too_much_output_is_refused_also_if_it_is_read_after_the_exit(monkeypatch):
+    def print_after_exit(size):
+        script = f"(while kill -0 $$; do :; done; yes a | head -c {size}) 2> /dev/null &"
+        return SeedCommand(("sh", "-c", script))()
+
+    monkeypatch.setattr(subprocesses, "DRAIN_SECONDS", SECONDS_MAX)
+    assert await print_after_exit(65536) == ["a"] * 32768
+    with pytest.raises(SeedError, match="printed more than 65536 bytes"):
+        await print_after_exit(65537)
 
 
 @pytest.mark.parametrize(

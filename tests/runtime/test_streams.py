@@ -104,6 +104,9 @@ async def test_a_reliable_message_fails_if_its_stream_is_beyond_the_limit(transp
     settings = {"tcp_timeout": 60.0, "transport": transport, "crash_evidence": False}
     async with node("a", **settings) as a, node("b", a, **settings) as b:
         messages = a.events(gossip.MessageReceived, snapshot=False)
+        # Opens the connection for packets. A later one would take a slot, and then free it.
+        await b.send("a", b"first")
+        await messages.get()
         await until(lambda: not connections_of(a))
         with ExitStack() as stack:
             for _ in range(113):

@@ -5,6 +5,7 @@ import pytest
 from gossip._app import limits
 from gossip._app.functions import nesting
 from tests.app.large_apps import treat_as_large
+from tests.support.slices import pause_after_each_item
 
 
 @pytest.fixture(autouse=True)
@@ -15,6 +16,16 @@ def _large_apps(request, monkeypatch):
     is_even = is_story and request.getfixturevalue("gossip_seed") % 2 == 0
     if is_even or os.environ.get("GOSSIP_TEST_LARGE"):
         treat_as_large(monkeypatch.setattr)
+
+
+@pytest.fixture(autouse=True)
+def _pauses(request, monkeypatch):
+    """In virtual time, a slice would hardly ever end. So work pauses after each item with every
+    third seed of a test, and with GOSSIP_TEST_PAUSES=1 in all tests."""
+    has_seed = "gossip_seed" in request.fixturenames
+    is_third = has_seed and request.getfixturevalue("gossip_seed") % 3 == 0
+    if is_third or os.environ.get("GOSSIP_TEST_PAUSES"):
+        pause_after_each_item(monkeypatch.setattr)
 
 
 @pytest.fixture(params=["native", "python"])

@@ -20,6 +20,7 @@ from gossip._app.ownership.view import Servers
 from gossip._app.values.codec import pack
 from tests.app.pool import Pool, on
 from tests.app.site import block_loop
+from tests.support.slices import pause_after_each_item
 
 
 @dataclass
@@ -467,7 +468,7 @@ async def test_a_drop_that_fails_after_its_caller_was_cancelled_is_logged(world,
 
 @gossip.sim.test(seeds=1)
 async def test_expired_values_are_freed_long_before_the_cache_is_full(world, monkeypatch):
-    monkeypatch.setattr(limits, "BATCH_ENTRIES", 3)
+    pause_after_each_item(monkeypatch.setattr)
     [worker] = await Pool(world, Database(ttl=5).declare).add()
     await asyncio.gather(*(get(worker, key) for key in range(20)))
     await asyncio.sleep(3)

@@ -67,3 +67,10 @@ class Keys(ABC):
     def use(self, key: bytes) -> AbstractAsyncContextManager[None]:
         """Returns the context manager in which the user's code runs, between `hold` and `free`."""
         return nullcontext()
+
+    def enter(self, key: bytes) -> None:  # noqa: B027
+        """Called in the task, inside `use`, just before the user's code. One more context manager
+        would cost each task several objects that the garbage collector visits."""
+
+    def leave(self, key: bytes) -> None:  # noqa: B027
+        """Called when that code has ended."""

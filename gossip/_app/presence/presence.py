@@ -18,9 +18,13 @@ from gossip.errors import ClosedError, StateError, WrongTypeError
 class PresenceEntry:
     """One entry, as `Presence.track` gives it."""
 
-    def __init__(self, feature: Presences, slot: int) -> None:
+    def __init__(self, feature: Presences) -> None:
         self._feature = feature
-        self._slot: int | None = slot
+        self._slot: int | None = None
+
+    def _begin(self, name: str, topic: str, key: str, meta: Any) -> None:
+        self._feature.app.node._require_running_loop()
+        self._slot = self._feature.add(name, topic, key, meta)
 
     def update(self, meta: Any) -> None:
         """Replaces the `meta` of this entry. Raises StateError if the entry has ended."""
@@ -67,8 +71,13 @@ class Presence:
             NoRoomError: this member already has 100,000 entries.
         """
         feature = self._features.running(Presences)
-        with feature.app.bridge.entered(self._tracking(feature, topic, key, meta)) as entry:
+        # `bridge.entered` would triple the objects that the garbage collector visits for an entry.
+        entry = PresenceEntry(feature)
+        try:
+            feature.app.bridge.call(entry._begin, self._name, topic, key, meta)
             yield entry
+        finally:  # also if Ctrl-C interrupts the wait for the loop
+            feature.app.bridge.call_soon(entry._end)
 
     def who(self, topic: str) -> dict[str, list[Any]]:
         """Each key of a topic, with the `meta` of each of its entries. It asks no other member."""
@@ -85,17 +94,6 @@ class Presence:
         with bridge.entered(table.reading(topic)) as reader, suppress(ClosedError):
             while change := await bridge.run(reader.next):
                 yield change
-
-    @contextmanager
-    def _tracking(
-        self, feature: Presences, topic: str, key: str, meta: Any
-    ) -> Iterator[PresenceEntry]:
-        feature.app.node._require_running_loop()
-        entry = PresenceEntry(feature, feature.add(self._name, topic, key, meta))
-        try:
-            yield entry
-        finally:
-            entry._end()
 
     def _table(self, feature: Presences, topic: str) -> Table:
         if not isinstance(topic, str):

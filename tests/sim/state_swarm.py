@@ -13,7 +13,8 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from gossip import NodeConfig, Status
-from gossip._serf.record_maps import Cursor, ReadCache, Writable
+from gossip._serf.record_cursor import Cursor
+from gossip._serf.record_maps import ReadCache, Writable
 from gossip.errors import NoRoomError
 from gossip.records import RecordChanged, RecordDeleted, RecordsSnapshot
 from gossip.sim import SimulatedNode, Simulation

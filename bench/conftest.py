@@ -41,7 +41,7 @@ children.set_import_path()
 ROUNDS, TURNS = 5, 21
 DISTURBED = 1.2  # the reference loop's time over its best, from which a core counts as shared
 WAIT_SECONDS = 30  # how long one repeated benchmark waits for a core that is not shared
-CORE = "throughput_", "core_", "round_", "memory_"
+CORE = "throughput_", "core_", "round_", "memory_", "turns_short"
 """With `-m core`, `--all-targets` asks for the figures whose names begin so, and for the counts."""
 ABOUT_SUMMARY = """\
 These are this host's own figures. Times are judged against a C program in the same run.
@@ -70,6 +70,7 @@ PEERS: dict[str, Path | str] = {
     "beside_redis": "redis-server",
     "test_a_stored_call": Path("/usr/lib/postgresql"),
     "test_timers_in_postgres": Path("/usr/lib/postgresql"),
+    "test_no_scene_holds": Path("/usr/lib/postgresql"),
     "bench_routes": ROOT / "build/engine/site",
     "bench_counts": "valgrind",
     "test_the_hot_paths": "strace",

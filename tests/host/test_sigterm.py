@@ -108,6 +108,16 @@ def test_the_block_of_an_async_app_is_cancelled_while_the_app_still_serves(pair,
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("program", ["uvicorn that starts first", "uvicorn that is imported late"])
+def test_a_program_that_embeds_uvicorn_hands_over_in_any_order(pair, program):
+    processes.need("uvicorn")
+    old = pair.start(program)
+    old.terminate()
+    assert old.wait(SECONDS_MAX) == -signal.SIGTERM
+    pair.assert_has_left()
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("program", ["consumer", "gevent"])
 def test_a_waiting_main_thread_is_interrupted_before_the_handover_ends(pair, program):
     if program == "gevent":

@@ -26,7 +26,7 @@ from functools import partial
 import gossip
 import gossip.blocking
 from gossip._io import limits
-from tests.support.waiting import fault_lasts
+from tests.support.waiting import fault_lasts, until
 
 
 def declare(api):
@@ -83,6 +83,33 @@ def in_uvloop():
     import uvloop
 
     uvloop.run(serve())
+
+
+def server():
+    import uvicorn
+
+    async def site(scope, receive, send):
+        pass
+
+    return uvicorn.Server(uvicorn.Config(site, port=0, lifespan="off", log_level="error"))
+
+
+def in_uvicorn_that_starts_first():
+    async def both():
+        await asyncio.gather(server().serve(), serve())
+
+    asyncio.run(both())
+
+
+def in_uvicorn_that_is_imported_late():
+    async def main():
+        async with node_of(gossip) as node, declare(gossip)[0].run(node):
+            serving = asyncio.create_task((late := server()).serve())
+            await until(lambda: late.started and sys.modules["uvicorn.server"].signal is not signal)
+            say("ready")
+            await serving
+
+    asyncio.run(main())
 
 
 def in_loop_of_a_thread():

@@ -1,0 +1,136 @@
+"""A deletion that a call has confirmed stays, whatever the entry's task still assigns."""
+
+import asyncio
+import time
+from functools import partial
+
+import pytest
+
+import gossip
+from tests.app.pool import Pool, on, story_test
+
+STORE = "postgresql://db/site"
+
+
+def sensors(app, worker, *, task, store=""):
+    worker.settings = {"store": store}
+    readings = gossip.Entries[str, int]()
+    function = app.function(handover=readings, serial=True)
+
+    @function
+    async def attach(sensor: str, first: int) -> None:
+        readings[sensor] = first
+
+    @function
+    async def detach(sensor: str, seconds: float = 0) -> None:
+        await asyncio.sleep(seconds)
+        del readings[sensor]
+
+    @function
+    async def calibrate(sensor: str) -> None:
+        reading = readings.pop(sensor)
+        await asyncio.sleep(0.1)
+        readings[sensor] = reading + 100
+
+    @app.function(handover=readings, serial=False)
+    async def read(sensor: str) -> int | None:
+        return readings.get(sensor)
+
+    @app.function(handover=readings, serial=False)
+    async def detach_all() -> None:
+        readings.clear()
+
+    def in_a_thread(sensor, stop):
+        while not stop.is_set():
+            reading = readings[sensor]
+            time.sleep(3)
+            readings[sensor] = reading + 1
+
+    async def in_a_clean_up(sensor):
+        reading = readings[sensor]
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(1)
+            readings[sensor] = reading + 1
+
+    async def by_removal(sensor):
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(1)
+            readings.pop(sensor, None)
+
+    async def takes_it_out(sensor):
+        reading = readings.pop(sensor)
+        await asyncio.sleep(1)
+        readings[sensor] = reading + 1
+        await asyncio.Event().wait()
+
+    async def counts(sensor):
+        await asyncio.sleep(2)
+        readings[sensor] += 1
+        await asyncio.Event().wait()
+
+    app.task(keys=readings)(locals()[task])
+    vars(worker).update(locals())
+
+
+async def attached(world, task, store=""):
+    [worker] = await Pool(world, partial(sensors, task=task, store=store)).add()
+    await on(worker, worker.attach.at_owner("roof", 0))
+    await asyncio.sleep(0.5)
+    return worker
+
+
+async def final_reading(worker):
+    await asyncio.sleep(5)
+    return await on(worker, worker.read.at_owner("roof"))
+
+
+@pytest.mark.parametrize("store", ["", STORE], ids=["memory", "store"])
+@pytest.mark.parametrize("how", ["at_owner", "at_all"])
+@pytest.mark.parametrize("task", ["in_a_thread", "in_a_clean_up"])
+@story_test()
+async def test_a_last_assignment_brings_no_entry_back_and_logs_nothing(
+    world, caplog, task, how, store
+):
+    worker = await attached(world, task, store)
+    call = worker.detach.at_owner("roof") if how == "at_owner" else worker.detach_all.at_all()
+    await on(worker, call)
+    assert await final_reading(worker) is None
+    assert "deleted" not in caplog.text
+
+
+@pytest.mark.parametrize("store", ["", STORE], ids=["memory", "store"])
+@pytest.mark.parametrize("task", ["in_a_thread", "in_a_clean_up", "by_removal"])
+@story_test()
+async def test_the_task_of_a_deleted_entry_cannot_change_the_next_one(world, task, store):
+    worker = await attached(world, task, store)
+    detach = on(worker, worker.detach.at_owner("roof", 0.1))
+    await asyncio.sleep(0.05)
+    await asyncio.gather(detach, on(worker, worker.attach.at_owner("roof", 500)))
+    assert await final_reading(worker) in (500, 501)
+
+
+@story_test()
+async def test_a_task_may_put_back_what_it_has_taken_out(world):
+    assert await final_reading(await attached(world, "takes_it_out")) == 1
+
+
+@story_test()
+async def test_an_entry_that_a_call_takes_out_for_a_while_is_not_deleted(world):
+    worker = await attached(world, "in_a_clean_up")
+    calibration = on(worker, worker.calibrate.at_owner("roof"))
+    await asyncio.sleep(0.05)
+    assert await on(worker, worker.read.at_owner("roof")) is None  # this stops the task
+    await calibration
+    assert await final_reading(worker) == 1  # by its clean-up
+
+
+@story_test()
+async def test_the_task_of_an_entry_that_was_created_anew_may_change_it(world):
+    worker = await attached(world, "counts")
+    await on(worker, worker.detach.at_owner("roof"))
+    await on(worker, worker.attach.at_owner("roof", 500))
+    assert await final_reading(worker) == 501

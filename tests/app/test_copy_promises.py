@@ -10,16 +10,18 @@ import random
 import time
 from collections import defaultdict
 from contextlib import suppress
+from functools import partial
 
 import pytest
 
 import gossip
-from gossip._app.entries import copies, memory
+from gossip._app.entries import copies, handover, memory
 from gossip._app.functions import executor
 from tests.app.pool import Pool, assert_caught, on, story_test
 
 KEYS = [f"k{number}" for number in range(12)]
 DRAIN_SECONDS = 4
+STORE = "postgresql://db/site"
 
 
 class Declined(Exception):
@@ -35,9 +37,9 @@ class Journals(Pool):
         self.confirmed = defaultdict(set)
         self._call_numbers = itertools.count()
 
-    def _declare(self, app, worker):
-        worker.settings = {"drain_timeout": DRAIN_SECONDS}
-        journals = gossip.Entries[str, list[int]]()
+    def _declare(self, app, worker, *, initial=(), store=""):
+        worker.settings = {"drain_timeout": DRAIN_SECONDS, "store": store}
+        journals = gossip.Entries[str, list[int]]({key: [] for key in initial})
         function = app.function(handover=journals, serial=False, timeout=60, raises=Declined)
 
         def append(key, number):
@@ -100,20 +102,29 @@ def seconds_of_work():
     return DRAIN_SECONDS * random.choice([0.5, 2, *(random.uniform(0.94, 1) for _ in range(4))])
 
 
-async def stops_beside_late_work(world):
+async def add_late(pool, store):
+    """Starts a worker around the time at which the leaver sends its copies."""
+    await asyncio.sleep(DRAIN_SECONDS * random.uniform(0.92, 1))
+    await pool.add(1, partial(pool.declare, initial=random.choice([(), KEYS]), store=store))
+
+
+async def stops_beside_late_work(world, has_newcomers=False):
     world.network(delay=(0.0005, random.choice([0.001, 0.01, 0.02])))
     pool = Journals(world)
     await pool.add(random.randint(2, 3))
     [client] = await pool.add(serve=False)
     await asyncio.gather(*(on(client, pool.call(client, key, 0)) for key in KEYS))
-    for _ in range(3):
+    for store in "", "", random.choice(["", STORE]):
         leaver = random.choice([each for each in pool.workers.values() if each is not client])
         stops_at = time.time() + 0.5
         keys = random.choices(KEYS, k=len(KEYS) * 2)
         calls = [on(client, pool.call(client, key, stops_at + seconds_of_work())) for key in keys]
         await asyncio.sleep(0.5)
-        await asyncio.gather(pool.stop(leaver), *calls)
-        await pool.add()
+        if has_newcomers:
+            await asyncio.gather(pool.stop(leaver), add_late(pool, store), *calls)
+        else:
+            await asyncio.gather(pool.stop(leaver), *calls)
+            await pool.add()
         for key in KEYS:
             found = await on(client, client.read.at_owner(key))
             assert pool.confirmed[key] <= {*found}, f"lost: {key}: {pool.confirmed[key]}, {found}"
@@ -124,6 +135,12 @@ async def stops_beside_late_work(world):
 @story_test(3)
 async def test_a_stop_loses_no_confirmed_change_beside_work_that_outlasts_it(world):
     await stops_beside_late_work(world)
+
+
+@pytest.mark.slow
+@story_test(3)
+async def test_a_stop_loses_no_confirmed_change_if_a_worker_starts_in_its_last_moments(world):
+    await stops_beside_late_work(world, has_newcomers=True)
 
 
 def make_no_copies(patch):
@@ -142,3 +159,11 @@ def confirm_at_once(patch):
 @pytest.mark.parametrize("plant", [make_no_copies, copy_only_once, confirm_at_once])
 def test_a_planted_bug_is_caught(plant):
     assert_caught(plant, stops_beside_late_work, "lost")
+
+
+@pytest.mark.slow
+def test_the_planted_bug_of_copies_without_numbers_is_caught():
+    def forget_numbers(patch):
+        patch(handover, "_numbered", lambda positions, _: dict.fromkeys(positions, 0))
+
+    assert_caught(forget_numbers, partial(stops_beside_late_work, has_newcomers=True), "lost")

@@ -37,6 +37,8 @@ def json_fields(value: Jsonable) -> dict[str, Any]:
 def to_jsonable(value: object) -> Any:
     """The JSON form of a public value."""
     match value:
+        case int() | float() | None:  # most values of a report, and `Mapping` is slow to match
+            return value
         case Jsonable():
             return value.as_dict()
         case bytes():

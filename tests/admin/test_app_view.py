@@ -8,6 +8,7 @@ import pytest
 import gossip
 from gossip._admin import app_view
 from gossip._admin.app_rates import recent_rates
+from gossip._admin.app_summary import latency
 from gossip._admin.context import AdminContext
 from gossip._admin.redaction import redacted
 from gossip._admin.workers import Worker, runs_app
@@ -39,6 +40,17 @@ def test_rates_and_latency_cover_only_the_time_since_the_last_report():
     assert last_rates(before) is None
     rates = last_rates(before, after)
     assert (rates["calls"], rates["errors"], rates["mean"], rates["p99"]) == (5, 2, 0.5, 1)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_percentile_has_the_finest_bound_that_all_workers_allow(order):
+    def p99(*histograms):
+        by = {str(number): {"seconds": it} for number, it in enumerate(histograms[::order])}
+        return latency(by, "seconds")["p99"]
+
+    fine = {"0.0025": 0, "0.005": 100, "0.01": 100, "+Inf": 100, "sum": 0.3}
+    assert p99({"0.0025": 100, "0.01": 100, "+Inf": 100, "sum": 0.1}, fine) == 0.005
+    assert p99({"0.0025": 0, "0.01": 100, "+Inf": 100, "sum": 0.3}, fine) == 0.01
 
 
 def test_a_timer_has_the_rates_of_its_runs():

@@ -270,3 +270,11 @@ def is_bad_path(error: OSError) -> bool:
     broken disk, must not stop a node from joining its pool."""
     wrong = FileNotFoundError, FileExistsError, NotADirectoryError, IsADirectoryError
     return isinstance(error, (*wrong, PermissionError))
+
+
+def wrong_key(key: object) -> WrongTypeError:
+    """The error for a key of a function, a task or a limit that has another type."""
+    text = f"a key must be a str, bytes, int or UUID, not {type(key).__name__}"
+    if isinstance(key, tuple | list):
+        text += ': join its parts, as in f"{shop}/{user}", or make one call for each key'
+    return WrongTypeError(text)

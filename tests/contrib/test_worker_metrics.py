@@ -10,9 +10,12 @@ import sys
 from itertools import dropwhile
 from pathlib import Path
 
+import anyio.to_thread
 import httpx
 import pytest
 from fastapi import Depends, FastAPI, Header, HTTPException
+from prometheus_client import generate_latest
+from prometheus_client.core import GaugeMetricFamily, HistogramMetricFamily
 from prometheus_client.parser import text_string_to_metric_families
 
 import gossip
@@ -20,12 +23,15 @@ import gossip.sim
 from gossip.catalog import Services
 from gossip.cli.main import COMMANDS
 from gossip.contrib import _worker_metrics
+from gossip.contrib._metrics_page import STEP_SAMPLES, MetricsPage
 from gossip.contrib.fastapi import lifespan, metrics, router
 from gossip.contrib.httpx import AsyncTransport
+from gossip.contrib.prometheus import GossipCollector
 from tests.app.pool import Pool, on
 from tests.support.manual import ROOT
-from tests.support.nodes import blocking_node, own_loopback, serf_node
+from tests.support.nodes import SECONDS_MAX, blocking_node, own_loopback, serf_node
 from tests.support.processes import need
+from tests.support.slices import pause_after_each_item
 from tests.support.waiting import fault_lasts
 
 ALERTS = ROOT / "examples/prometheus/app_alerts.yml"
@@ -191,6 +197,97 @@ async def test_a_worker_whose_metrics_cannot_be_read_spoils_no_other(world):
     first, second = await Pool(world, declare).add(2)
     second.node._apps["test"].stats = lambda: {"function": {"add": {"running": "many"}}}
     assert by_worker(await scrape(first), "gossip_worker_up") == {"w0": 1, "w1": 0}
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_scrape_in_the_smallest_slices_has_the_samples_of_the_collector(world, monkeypatch):
+    def declare_many(app, worker):
+        for number in range(_worker_metrics.STEP_DECLARATIONS + 1):
+
+            async def function(key: str) -> None: ...
+
+            function.__name__ = f"f{number}"
+            app.function()(function)
+
+    def series(text, **labels):
+        return sorted((it.name, sorted((it.labels | labels).items())) for it in samples(text))
+
+    first, second = await Pool(world, declare_many).add(2)
+    pause_after_each_item(monkeypatch.setattr)
+    text = await scrape(first)
+    whole = generate_latest(GossipCollector(second.node)).decode()
+    of_second = [it for it in series(text) if ("worker", "w1") in it[1]]
+    assert [it for it in of_second if "_worker_" not in it[0]] == series(whole, worker="w1")
+    names = [each.name for each in text_string_to_metric_families(text)]
+    assert len(names) == len(set(names))
+
+
+async def test_a_page_lets_the_loop_run_between_the_samples_of_one_metric(monkeypatch):
+    pause_after_each_item(monkeypatch.setattr)
+    family = GaugeMetricFamily("sizes", "", labels=["number"])
+    for number in range(10 * STEP_SAMPLES):
+        family.add_metric([str(number)], number)
+    adding, turns = asyncio.create_task(MetricsPage().add([family])), 0
+    while not adding.done():
+        await asyncio.sleep(0)
+        turns += 1
+    assert turns >= 10
+
+
+async def test_a_page_leaves_out_what_would_spoil_it():
+    page = MetricsPage()
+    await page.add([GaugeMetricFamily("size", "", 1)], worker="a")
+    await page.add([HistogramMetricFamily("size", "", [("+Inf", 1)], 1)], worker="b")
+    with pytest.raises(ValueError, match="many"):
+        await page.add([GaugeMetricFamily("size", "", it) for it in (1, "many")], worker="c")
+    assert [each.labels for each in samples(page.text().decode())] == [{"worker": "a"}]
+
+
+@pytest.mark.sockets(runs=1)
+async def test_the_route_answers_while_all_threads_of_fastapi_are_taken():
+    app = FastAPI(lifespan=lifespan(lambda: serf_node("a")))
+    app.add_api_route("/metrics", metrics)
+    threads, transport = anyio.to_thread.current_default_thread_limiter(), httpx.ASGITransport(app)
+    async with app.router.lifespan_context(app), httpx.AsyncClient(transport=transport) as client:
+        while threads.available_tokens:
+            threads.acquire_on_behalf_of_nowait(object())
+        done = await asyncio.wait_for(client.get("http://shop/metrics"), SECONDS_MAX)
+    assert by_worker(done.text, "gossip_worker_up") == {"a": 1}
+
+
+FIRST_USES = """
+import asyncio, sys, threading
+import gossip
+from gossip.contrib.fastapi import metrics
+
+class Finder:
+    def find_spec(self, name, *_):
+        if threading.current_thread() is threading.main_thread():
+            print(name)
+
+async def main():
+    settings = {"bind": sys.argv[1], "key": gossip.generate_key(), "topics": True}
+    async with gossip.Node("a", **settings) as a, gossip.Node("b", **settings) as b:
+        sys.meta_path.insert(0, Finder())
+        await b.join(str(a.address))
+        async with a.topic("news") as news:
+            arrival = asyncio.ensure_future(news.get())
+            while not arrival.done():
+                b.topic("news").publish(b"")
+                await asyncio.wait([arrival], timeout=0.05)
+        await metrics(a)
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.sockets(runs=1)
+def test_the_first_peer_with_tls_and_the_first_scrape_import_their_libraries_in_a_thread():
+    command = [sys.executable, "-P", "-c", FIRST_USES, f"{own_loopback()}:0"]
+    on_the_loop = subprocess.check_output(command, text=True, timeout=120).split()
+    heavy = "cryptography", "prometheus_client", "gossip._tls", "stringprep"
+    assert [name for name in on_the_loop if name.startswith(heavy)] == []
 
 
 @pytest.mark.sockets(runs=1)

@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Any
 
 import gossip
-from bench.turns.stage import ON_A_LOOP, Stage, next_of, result, scene
+from bench.turns.stage import KEY, ON_A_LOOP, Stage, next_of, result, scene
 
 CALLS = 1000
 
@@ -108,6 +108,11 @@ async def calls(stage: Stage) -> None:
     async with stage.step("an unknown member"):
         with suppress(gossip.GossipError):
             await result(echo.at(f"{other}x", b""))
+    async with stage.step("the key is rotated", rest=0.5):
+        new_key = gossip.generate_key()
+        await result(stage.node.keys.install(new_key))
+        await result(stage.node.keys.use(new_key))
+        await result(stage.node.keys.remove(KEY))
     data, rows = os.urandom(stage.size), [{"id": n, "cents": n} for n in range(stage.size // 21)]
     async with stage.step("large bytes"):
         await result(echo.at(other, data))
@@ -220,8 +225,8 @@ async def _tasks(stage: Stage, code: Any, running: set[str]) -> None:
     async with stage.step("the keys are read again", rest=1.2):
         pass
     await _deploy(stage, running.__len__)
-    async with stage.step("gossip app"):
-        await stage.command("app", stage.name)
+    async with stage.step("a worker's report"):
+        await stage.ask_for_report(KEY)
     await stage.stop()
 
 

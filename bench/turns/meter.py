@@ -76,14 +76,14 @@ def _line(frame: FrameType | None) -> str:
 
 
 class Meter:
-    """Follows the one event loop of this process, in whichever thread it runs.
+    """Follows the event loop of the main thread, or else the one loop of another thread.
 
     Attributes:
         reading: replace it to begin anew.
     """
 
-    def __init__(self) -> None:
-        self.reading = Reading()
+    def __init__(self, *, of_main_thread: bool) -> None:
+        self.reading, self._of_main_thread = Reading(), of_main_thread
         self._clocks: defaultdict[int, _Clock] = defaultdict(_Clock)
         self._loop_thread = threading.current_thread()
         self._began = self._sampled = self._collection_began = 0.0
@@ -148,11 +148,15 @@ class Meter:
         return self._clocks[thread.native_id or 0].read(thread.native_id or 0)
 
     def _begin_turn(self) -> None:
-        self._loop_thread = threading.current_thread()
-        self._lines.clear()
-        self._began = self._sampled = self._time_of(self._loop_thread)
+        if not self._of_main_thread:
+            self._loop_thread = threading.current_thread()
+        if threading.current_thread() is self._loop_thread:
+            self._lines.clear()
+            self._began = self._sampled = self._time_of(self._loop_thread)
 
     def _end_turn(self) -> None:
+        if threading.current_thread() is not self._loop_thread:
+            return
         ms = 1000 * (self._time_of(self._loop_thread) - self._began)
         if ms > self.reading.turn.ms:
             lines = [line for line, _ in self._lines.copy().most_common() if line]
@@ -174,7 +178,7 @@ class Meter:
             self._asleep = math.inf  # the benchmark's own work may wait for a thread
             return
         with clock, suppress(OSError):
-            if self._loop_thread is threading.main_thread():
+            if self._of_main_thread:
                 self._note_wait_for_gil()
             else:
                 frame = sys._current_frames().get(self._loop_thread.ident or 0)

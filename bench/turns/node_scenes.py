@@ -102,6 +102,9 @@ async def members(stage: Stage) -> None:
         node.stats(), node.problems()
     await burst("all fail", gossip.MemberFailed, map(dead, first))
     await burst("as many replace them", gossip.MemberJoined, map(alive, second))
+    node.members()
+    async with stage.step("a worker's report"):
+        await stage.ask_for_report()
     await stage.stop()
 
 

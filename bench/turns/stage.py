@@ -69,7 +69,8 @@ class Stage:
         self.is_blocking = interface == "blocking"
         self.api: Any = gossip.blocking if self.is_blocking else gossip
         self.app = self.api.App(name)
-        self.meter, self.running, self.clean_up = Meter(), AsyncExitStack(), ExitStack()
+        self.meter = Meter(of_main_thread=not self.is_blocking)
+        self.running, self.clean_up = AsyncExitStack(), ExitStack()
 
     async def sleep(self, seconds: float) -> None:
         await result((time.sleep if self.is_blocking else asyncio.sleep)(seconds))
@@ -166,15 +167,16 @@ class Stage:
         ssl.SSLObject.do_handshake = apart  # type: ignore[assignment]
         await (await self.peer()).leave()
 
-    async def command(self, *words: str) -> None:
-        """Runs `gossip WORDS` at this worker."""
-        pool = {"GOSSIP_KEY": gossip.encode_key(KEY), "GOSSIP_BIND": str(self.node.address)}
-        program = sys.executable, "-P", "-m", "gossip"
-        quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-        process = self.run(*program, *words, env=os.environ | pool, **quiet)
+    async def ask_for_report(self, *keys: bytes) -> None:
+        """As `gossip app`, `gossip doctor` and the route of metrics do, from another process."""
+        program = (
+            "import asyncio, gossip; from gossip._runtime.remote.remote_probe import report_at; "
+            f"asyncio.run(report_at(gossip.Address(*{[*self.node.address]}), {keys}, '', 30, None))"
+        )
+        process = self.run(sys.executable, "-P", "-c", program)
         await self.until(lambda: process.poll() is not None)
         if process.returncode:
-            raise RuntimeError(f"gossip {words[0]} has ended with {process.returncode}")
+            raise RuntimeError("the worker has sent no report")
 
     async def each_key(self, call: Callable[[str], Any], count: int, callers: int = 4) -> None:
         keys = (f"/views/{number}" for number in range(count))

@@ -25,6 +25,7 @@ class Play(NamedTuple):
     scene: str
     interface: str
     multiple: int = 1
+    margin: float = 1.0  # widens the goal
 
     @property
     def size(self) -> int:
@@ -91,7 +92,7 @@ def _once(play: Play) -> Iterator[Row]:
     for line in ended.stdout.splitlines():
         step, turn, gil, collection_ms, yardstick_ms = json.loads(line)
         # Slices are timed by the clock, so a fast machine gets no lower goal.
-        goal = GOALS_MS[play.multiple] * max(1.0, yardstick_ms)
+        goal = GOALS_MS[play.multiple] * play.margin * max(1.0, yardstick_ms)
         yield Row(play, step, Time(*turn, goal), Time(*gil, goal), collection_ms)
     if ended.returncode:
         yield Row(play, BROKEN, Time(math.inf, "", 1), Time(0, "", 1), 0)

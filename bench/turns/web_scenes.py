@@ -14,7 +14,7 @@ import gossip
 from bench.turns.node_scenes import QUIET, alive, dead, tell
 from bench.turns.stage import KEY, ON_A_LOOP, Stage, scene
 
-WORKERS = 12
+HOST, WORKERS = "127.0.0.1", 12
 CACHED_SECONDS = 2.1  # the route of metrics uses its response again until then
 
 
@@ -74,7 +74,7 @@ async def fastapi(stage: Stage) -> None:
     async with stage.step("/members"):
         await _asgi_get(web, "/members")
     async with stage.step("a worker's report"):
-        await stage.command("app", stage.name)
+        await stage.ask_for_report(KEY)
     await stage.stop()
 
 
@@ -90,6 +90,81 @@ async def wsgi(stage: Stage) -> None:
     async with stage.step("a scrape"):
         scrape_blocking(stage.node)
     await stage.stop()
+
+
+@scene(20, ON_A_LOOP)
+async def http_clients(stage: Stage) -> None:
+    """Requests by the name of a service. The size is the number of its instances."""
+    import aiohttp
+    import httpx
+    from aiohttp import web
+
+    from gossip.catalog import Services
+    from gossip.contrib.aiohttp import middleware
+    from gossip.contrib.httpx import AsyncTransport
+
+    async def respond(_: object) -> web.Response:
+        return web.Response()
+
+    async def serve() -> None:
+        services = await stage.enter(Services(stage.node))
+        for number in range(stage.size):
+            server = await asyncio.get_running_loop().create_server(web.Server(respond), HOST, 0)
+            await services.register("web", id=f"w{number}", port=server.sockets[0].getsockname()[1])
+
+    async def with_aiohttp(url: str) -> None:
+        async with session.get(url) as response:
+            await response.read()
+
+    await stage.start(serve, state=True)
+    services, peer = await stage.enter(Services(stage.node)), await stage.peer()
+    await stage.until(lambda: len(services.find("web")) == stage.size)
+    client = await stage.enter(httpx.AsyncClient(transport=AsyncTransport(services)))
+    session = await stage.enter(aiohttp.ClientSession(middlewares=[middleware(services)]))
+    for name, get in ("httpx", client.get), ("aiohttp", with_aiohttp):
+        await get("http://web/")  # the library's own imports; `catalog` has a first request
+        async with stage.step(name):
+            await stage.each_key(lambda key, get=get: get(f"http://web{key}"), 200, callers=1)
+    async with stage.step("the instances leave", rest=0.3):
+        await peer.leave()
+    await stage.stop()
+
+
+@scene(100, ON_A_LOOP)
+async def adapters(stage: Stage) -> None:
+    """Channels, Socket.IO and `limits` share a node on a thread of its own. The size is the number
+    of consumers in a group."""
+    import limits.aio.strategies
+    import socketio
+
+    import gossip.contrib.limits
+    from gossip.contrib.channels import GossipChannelLayer
+    from gossip.contrib.socketio import AsyncGossipManager
+
+    async def consume(channel: str) -> None:
+        await layer.group_add("room", channel)
+        ready.append(channel)
+        await layer.receive(channel)
+
+    node = gossip.ProcessNode(bind=f"{HOST}:0", topics=True)
+    layer, ready, consumers = GossipChannelLayer(node=node), list[str](), []
+    for _ in range(stage.size):
+        consumers.append(asyncio.create_task(consume(await layer.new_channel())))
+    await stage.until(lambda: len(ready) == stage.size)
+    await stage.sleep(0.2)
+    async with stage.step("Channels: a message for a group"):
+        await layer.group_send("room", {"type": "chat.message"})
+        await stage.until(lambda: all(each.done() for each in consumers))
+    manager = AsyncGossipManager(node=node)
+    server = socketio.AsyncServer(async_mode="asgi", client_manager=manager)
+    await manager.start()
+    async with stage.step("Socket.IO: emit"):
+        await stage.each_key(lambda room: server.emit("news", room=room), 200, callers=1)
+    storage = limits.storage.storage_from_string("async+gossip://", node=node)
+    limiter, rate = limits.aio.strategies.MovingWindowRateLimiter(storage), limits.parse("5/hour")
+    await limiter.hit(rate, "first")  # starts the storage's app
+    async with stage.step("limits: hit"):
+        await stage.each_key(lambda key: limiter.hit(rate, key), 200, callers=1)
 
 
 async def _http_get(port: int, path: str) -> list[bytes]:

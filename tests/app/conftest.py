@@ -21,11 +21,13 @@ def _large_apps(request, monkeypatch):
 @pytest.fixture(autouse=True)
 def _pauses(request, monkeypatch):
     """In virtual time, a slice would hardly ever end. So work pauses after each item with every
-    third seed of a test, and with GOSSIP_TEST_PAUSES=1 in all tests."""
+    third seed of a test, and with GOSSIP_TEST_PAUSES=1 in all tests. In a `story_test`, each pause
+    also takes a moment."""
     has_seed = "gossip_seed" in request.fixturenames
     is_third = has_seed and request.getfixturevalue("gossip_seed") % 3 == 0
     if is_third or os.environ.get("GOSSIP_TEST_PAUSES"):
-        pause_after_each_item(monkeypatch.setattr)
+        is_story = getattr(request.function, "is_story", False)
+        pause_after_each_item(monkeypatch.setattr, 0.0003 if is_story else 0)
 
 
 @pytest.fixture(params=["native", "python"])

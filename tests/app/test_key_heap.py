@@ -32,4 +32,16 @@ def test_outdated_items_do_not_pile_up():
     heap = KeyHeap()
     for moment in range(10_000, 0, -1):
         heap.set(b"k", moment)
-    assert len(heap._heap) < 100
+    assert len(heap._heap + heap._old_heap) < 100
+
+
+def test_no_single_change_moves_many_items():
+    heap, keys = KeyHeap(), [b"%d" % number for number in range(600)]
+    for moment, key in enumerate(keys):
+        heap.set(key, moment)
+    for key in keys[:0:-1]:
+        before = {*map(id, held := heap._heap + heap._old_heap)}
+        heap.discard(key)
+        assert sum(id(item) not in before for item in heap._heap) <= 8
+        assert (heap.first, heap.peek()) == (0, keys[0])
+    assert len(held) < 100

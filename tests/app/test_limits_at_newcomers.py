@@ -1,14 +1,21 @@
 """Workers that start at the same time: one may get counts after it has released to the others."""
 
 import asyncio
+import socket
+import threading
 from functools import partial
 
 import pytest
 
 import gossip.sim
+from gossip._app import limits
 from gossip._app.ownership.feature import Ownership
+from gossip._app.rate_limit.feature import RateLimits
+from gossip._native.limiter import Take
+from gossip._native.udp import Endpoint
 from tests.app.pool import Pool, on
 from tests.app.site import cut
+from tests.support.fuzz_limiter import LimiterTarget
 
 KEYS = range(500)
 
@@ -142,3 +149,50 @@ async def test_a_newcomer_admits_nothing_while_only_gossip_knows_the_member_with
     new = pool.workers[host.name]
     assert owners_of(new).waits.strangers == ["w0"]
     assert await on(new, new.limit.take(KEYS[0])) == (False, 0, 1, False)
+
+
+@pytest.mark.parametrize("taker", ["the newcomer", "the old worker"])
+@gossip.sim.test(seeds=1)
+async def test_a_take_that_waits_for_a_release_ends_as_soon_as_that_has_come(world, taker):
+    world.network(delay=(0.0001, 0.0001))
+    pool = Pool(world, declare)
+    [old] = await pool.add()
+    may_release = delay_releases(old)
+    [new] = await pool.add()
+    worker = new if taker == "the newcomer" else old
+    takes = [on(worker, worker.limit.take(key)) for key in range(20)]
+    await asyncio.sleep(0.001)
+    assert not all(each.done() for each in takes)
+    may_release.set()
+    began = world.now
+    assert all(await asyncio.gather(*takes))
+    assert world.now - began < limits.RETRY_FIRST_SECONDS / 2
+
+
+@gossip.sim.test(seeds=1)
+async def test_new_views_do_not_use_up_the_first_pauses_of_a_take(world):
+    pool = Pool(world, declare)
+    [old] = await pool.add()
+    delay_releases(old)
+    [new] = await pool.add()
+    takes = new.app._features.running(RateLimits).takes
+    waiting = [on(new, new.limit.take(key)) for key in range(20)]
+    for _ in range(20):
+        await asyncio.sleep(0.001)
+        takes.on_view()
+    assert takes._first_requests
+    for each in waiting:
+        each.cancel()
+
+
+def test_a_new_view_wakes_a_thread_that_waits_for_a_response():
+    target = LimiterTarget()
+    take = Take(target.limiter, 1, 5, 10**9, 1, target.now)
+    with socket.socket(type=socket.SOCK_DGRAM) as unused:
+        take.send(target.now, Endpoint(unused.fileno(), False, target.node, apart=True))
+    assert take.asked
+    thread = threading.Thread(target=take.wait, args=[600], daemon=True)
+    thread.start()
+    target.limiter.set_view([], [])
+    thread.join(20)
+    assert not thread.is_alive()

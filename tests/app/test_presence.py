@@ -12,6 +12,7 @@ from gossip._app import limits
 from gossip._app.presence.feature import Presences, _decode
 from gossip._app.values.codec import pack
 from tests.app.pool import Pool, on
+from tests.support.slices import pause_after_each_item
 
 
 def declare(app, worker):
@@ -62,7 +63,7 @@ async def test_each_block_is_an_entry_whose_meta_can_change(world):
 async def test_a_new_member_starts_with_all_entries_and_a_kill_removes_them_at_once(world):
     pool = Pool(world, declare)
     [first] = await pool.add()
-    count = 3 * limits.BATCH_ENTRIES
+    count = 3 * limits.PRESENCE_WINDOW
     stack = track_many(first, count)
     world.network(delay=(0.01, 0.01))
     [second] = await pool.add()
@@ -90,6 +91,25 @@ async def test_a_key_that_ends_before_the_first_read_is_not_reported_as_left(wor
     with worker.app._features.running(Presences).tables["online"].reading("room") as reader:
         call(worker, stack.close)
         assert await reader.next() == ({}, set())
+
+
+@gossip.sim.test(seeds=1)
+async def test_a_reader_misses_nothing_that_changes_while_it_reads_in_slices(world, monkeypatch):
+    pause_after_each_item(monkeypatch.setattr)
+    [worker] = await Pool(world, declare).add()
+    table = worker.app._features.running(Presences).tables["online"]
+    for id, key in enumerate("abcdef"):
+        table.put("room", key, id, pack(None))
+    with table.reading("room") as reader:
+        reading = on(worker, reader.next())
+        while "a" in reader._changed:
+            await asyncio.sleep(0)
+        table.remove("room", "a", 0)
+        table.remove("room", "f", 5)
+        table.put("room", "e", 4, pack(1))
+        table.put("room", "g", 6, pack(2))
+        assert await reading == ({**{key: [None] for key in "abcd"}, "e": [1]}, set())
+        assert await reader.next() == ({"g": [2]}, {"a"})
 
 
 @gossip.sim.test(seeds=1)

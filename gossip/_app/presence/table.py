@@ -8,6 +8,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from gossip._app.values.codec import pack, unpack
+from gossip._io.slices import Sliced
 
 _NO_META = pack(None)
 
@@ -42,17 +43,34 @@ class Reader:
 
     async def next(self, timeout: float | None = None) -> PresenceChange | None:
         """Waits for the next change. Returns None after the timeout, or when the app has closed."""
+        while await self._wait(timeout):
+            is_first, self._first = self._first, False
+            change = await self._take_changes()
+            if (is_first or change.joined or change.left) and not self._table.closed:
+                return change
+        return None
+
+    async def _wait(self, timeout: float | None) -> bool:
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout):
                 while not (self._first or self._changed or self._table.closed):
                     self.wake.clear()
                     await self.wake.wait()
-        if self._table.closed or not (self._first or self._changed):
-            return None
-        changed, self._changed, self._first = self._changed, {}, False
-        keys = self._table.topics.get(self._topic, {})
-        joined = {key: _metas(keys[key]) for key in changed if key in keys}
-        return PresenceChange(joined, changed.keys() - joined.keys())
+        return bool(self._first or self._changed) and not self._table.closed
+
+    async def _take_changes(self) -> PresenceChange:
+        """A key stays in `_changed` until it is read, so that `note` can merge its changes."""
+        change = PresenceChange({}, set())
+        async for key in Sliced([*self._changed]):
+            if self._changed.pop(key, None) is None:
+                continue
+            if entries := self._table.topics.get(self._topic, {}).get(key):
+                change.joined[key] = _metas(entries)
+            else:
+                change.left.add(key)
+        if not self._changed:
+            self._changed = {}  # a dict does not shrink
+        return change
 
 
 class Table:

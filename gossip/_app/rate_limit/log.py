@@ -16,6 +16,7 @@ from contextlib import suppress
 
 from gossip._app import limits
 from gossip._io import clock
+from gossip._io.slices import Sliced
 from gossip._native.limiter import Limiter
 from gossip._store.rows import Conflict
 from gossip._store.store import Store
@@ -103,7 +104,7 @@ class Logs:
         it could read."""
         space, segments = self._space(log), []
         async for page in self._store.scan(space):
-            for segment in page:
+            async for segment in Sliced(page):
                 value = segment.value or b""
                 if len(value) % _ROW_BYTES != _HEADER.size or value[0] != _FORMAT:
                     why = "its format is not that of this release"

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection, Mapping
 
 from gossip._app.messages import Message, Peer
 from gossip._app.ownership.view import View, seed_of
 from gossip._io.clock import monotonic_ns
+from gossip._io.slices import Pace
 from gossip._native.limiter import Limiter
 
 
@@ -23,7 +23,7 @@ async def send_rows(
     skipped = [*map(seed_of, view.roles.keys() - ranked)]
     peers = {view.roles[name].id: peer for name, peer in receivers.items()}
     used: dict[int, Peer] = {}
-    position = 0
+    position, pace = 0, Pace()
     while peers:
         position, pages = limiter.export_rows(position, monotonic_ns(), skipped)
         for id in sorted(pages.keys() & peers.keys()):
@@ -32,5 +32,6 @@ async def send_rows(
             await peers[id].drain()
         if not position:
             break
-        await asyncio.sleep(0)
+        if pace.is_over():
+            await pace.next_turn()
     return [*used.values()]

@@ -1,0 +1,73 @@
+"""A full garbage collection holds the event loop for each object that it visits."""
+
+import asyncio
+import gc
+
+import pytest
+
+import gossip
+from gossip._io.tasks import cancel_and_wait
+
+pytestmark = pytest.mark.sockets
+
+COUNT = 200
+
+
+async def objects_for_each_key(app, add, **settings):
+    async def count_after(keys):
+        await asyncio.gather(*(add(f"key {number}") for number in keys))
+        for _ in range(5):  # the callbacks of ended tasks
+            await asyncio.sleep(0)
+        gc.collect()
+        return len(gc.get_objects())
+
+    async with gossip.Node(bind="127.0.0.1:0", seeds=[], **settings) as node, app.run(node):
+        before = await count_after(range(COUNT))
+        return round((await count_after(range(COUNT, 2 * COUNT)) - before) / COUNT)
+
+
+def counter():
+    app, counts = gossip.App("test"), gossip.Entries[str, int]()
+
+    @app.function(handover=counts)
+    async def add(key: str) -> None:
+        counts[key] = 1
+
+    return app, counts, add.at_owner
+
+
+async def test_a_task_has_at_most_ten_objects_more_than_one_of_asyncio():
+    (app, counts, add), started, bare = counter(), asyncio.Queue(), []
+
+    @app.task(keys=counts)
+    async def poll(key):
+        started.put_nowait(None)
+        await asyncio.Future()
+
+    async def add_task(key):
+        await add(key)
+        await started.get()
+
+    async def add_bare_task(key):
+        bare.append(asyncio.create_task(poll(key)))
+        await started.get()
+
+    ours = await objects_for_each_key(app, add_task)
+    assert ours - await objects_for_each_key(gossip.App("bare"), add_bare_task) <= 10
+    await cancel_and_wait(*bare)
+
+
+async def test_a_presence_entry_has_at_most_six_objects():
+    app, blocks = gossip.App("test"), []
+    online = app.presence("online")
+
+    async def track(key):
+        blocks.append(online.track("room", key))
+        blocks[-1].__enter__()
+
+    assert await objects_for_each_key(app, track) <= 6
+
+
+async def test_a_stored_number_has_no_object(tmp_path):
+    app, _, add = counter()
+    assert await objects_for_each_key(app, add, store=str(tmp_path)) == 0

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from gossip._runtime.drivers.accept_member import ThreadedAdmission
-from gossip._runtime.drivers.loop_thread import Portal, in_handler
+from gossip._runtime.drivers.loop_thread import Portal
 from gossip._runtime.drivers.thread_driver import ThreadDriver
 from gossip.keyring import Keyring
 
@@ -41,16 +41,16 @@ class BlockingDriver(ThreadDriver):
         return self._portal.call(super().call_and_pump, call)
 
     def run_on_loop(self, call: Callable[[], None]) -> None:
-        if in_handler():  # a signal handler must not wait, so asyncio logs any error
-            self.require_loop_thread()
-            self._portal.call_soon(call)
-        else:
-            self._portal.call(call)
+        self.require_open()
+        self._portal.call_or_queue(call)
 
-    def enqueue_threadsafe(self, call: Callable[[], T]) -> T:
+    def enqueue(self, call: Callable[[], T]) -> T:
         result = call()
         self._portal.call_soon(self.pump)
         return result
+
+    def enqueue_threadsafe(self, call: Callable[[], T]) -> T:
+        return self.enqueue(call)
 
     def forked(self) -> None:
         """Also closes the sockets, so that the port is free when the parent exits. This is safe

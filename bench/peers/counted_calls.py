@@ -6,8 +6,9 @@ import asyncio
 import json
 import logging
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
 from unittest import mock
 
 import httpcore
@@ -23,8 +24,24 @@ from gossip.contrib.httpx import AsyncTransport
 CALLS, INSTANCES = 100, 5
 
 
-def blocking_echo(key: str, value: int) -> int:
-    return value
+def declare_echo(app: gossip.blocking.App) -> Callable[[], object]:
+    @app.function(timeout=PATIENCE)
+    def blocking_echo(key: str, value: int) -> int:
+        return value
+
+    return partial(blocking_echo.at_owner, "home", 7)
+
+
+def declare_counter(app: gossip.blocking.App) -> Callable[[], object]:
+    """The usual function of Django and Flask."""
+    views = gossip.Entries[str, int]()
+
+    @app.function(timeout=PATIENCE, handover=views, serial=True)
+    def count(page: str) -> int:
+        views[page] = views.get(page, 0) + 1
+        return views[page]
+
+    return partial(count.at_owner, "home")
 
 
 async def count(work: AbstractAsyncContextManager[Call]) -> int:
@@ -38,10 +55,10 @@ async def count(work: AbstractAsyncContextManager[Call]) -> int:
     return counter.of_one_call()
 
 
-def blocking_call() -> int:
+def blocking_call(declare: Callable[[gossip.blocking.App], Callable[[], object]]) -> int:
     server, client = gossip.blocking.App("site"), gossip.blocking.App("site")
-    server.function(timeout=PATIENCE)(blocking_echo)
-    remote = client.function(timeout=PATIENCE)(blocking_echo)
+    declare(server)
+    call = declare(client)
     counter = bytecodes.Counter()
     with (
         gossip.blocking.Node("server", **SETTINGS) as first,
@@ -49,11 +66,12 @@ def blocking_call() -> int:
         server.run(first),
         client.run(second, serve=False),
     ):
-        remote.at_owner("home", 7)  # connects
+        call()  # connects
         with counter:
             for _ in range(CALLS):
-                remote.at_owner("home", 7)
+                call()
                 counter.end_call()
+        first.close()  # it would wait for a successor
     return counter.of_one_call()
 
 
@@ -88,7 +106,8 @@ def main() -> None:
     sys.setswitchinterval(1)  # or a busy machine would change the order of the threads
     counts = {
         **{name: asyncio.run(count(work())) for name, work in WORK.items()},
-        "blocking_call": blocking_call(),
+        "blocking_call": blocking_call(declare_echo),
+        "blocking_serial_call": blocking_call(declare_counter),
         "routed_request": asyncio.run(count(routed_request())),
     }
     print(json.dumps(counts))

@@ -1,15 +1,13 @@
 """What changes and large catalogs cost `gossip agent` beside Consul.
 
 `python -m bench.reports.consul_changes PATH/TO/consul --write` writes the second table of "An
-agent" in docs/performance.md. It takes ten minutes, and two processor cores that nothing else uses.
-bench/reports/consul_times.py says how to build Consul, and how a cost is measured. The rows with
-Raft need the engine: `pip install ./engine`.
+agent" in docs/performance.md. It takes minutes, and two processor cores that nothing else uses.
+bench/reports/consul_times.py says how to build Consul, and how a cost is measured.
 
 Each row is also measured at a tenth of its size, to show how its cost grows. Those figures are only
 printed.
 
-The values of the keys have 100 bytes, the gRPC checks skip verification, and the sidecars have only
-their alias checks. A row with Raft includes our engine's time.
+The gRPC checks skip verification, and the sidecars have only their alias checks.
 """
 
 from __future__ import annotations
@@ -41,8 +39,6 @@ from gossip.servers.dns import wire
 from tests.support.certificates import certificate
 
 MEMORY_CHANGES = 58
-FOLDER = "kv/app/?recurse"
-SMALL_FOLDERS = 50
 FIRST_INSTANCE, FIRST_NODE = IPv4Address("127.1.0.0"), IPv4Address("127.2.0.0")
 
 _unused = itertools.count(1000)
@@ -79,45 +75,6 @@ def watched(agent: Agent, path: str, watchers: int, change: Callable[[], object]
                     raise RuntimeError(f"{path} shows no change, with status {response.status}")
 
         return cost(agent, work)
-
-
-# Keys.
-
-
-def fill_folder(agent: Agent, size: int) -> None:
-    for number in range(size):
-        agent.ask("PUT", f"kv/app/{number}", b"x" * 100)
-
-
-def change_key(agent: Agent) -> None:
-    put(agent, "kv/app/0", next(_unused))
-
-
-def folder_change(watchers: int) -> Callable[[Agent, int], float]:
-    return lambda agent, size: watched(agent, FOLDER, watchers, lambda: change_key(agent))
-
-
-def key_change(agent: Agent, watchers: int) -> float:
-    change_key(agent)
-    return watched(agent, "kv/app/0", watchers, lambda: change_key(agent))
-
-
-def folder_read(agent: Agent, size: int) -> float:
-    change_key(agent)
-    return cost(agent, lambda: agent.ask("GET", FOLDER))
-
-
-def fill_small_folders(agent: Agent, size: int) -> None:
-    for folder, number in itertools.product(range(SMALL_FOLDERS), range(size)):
-        agent.ask("PUT", f"kv/{folder}/{number}", b"x" * 100)
-
-
-def small_folder_read(agent: Agent, size: int) -> float:
-    """The mean of many folders, because one read takes less than an agent's periodic work."""
-    for folder in range(SMALL_FOLDERS):
-        put(agent, f"kv/{folder}/0", next(_unused))
-    paths = [f"kv/{folder}/?recurse" for folder in range(SMALL_FOLDERS)]
-    return cost(agent, lambda: [agent.ask("GET", path) for path in paths]) / SMALL_FOLDERS
 
 
 # The catalog.
@@ -292,27 +249,6 @@ class Setup(NamedTuple):
 SETUPS = [
     Setup(50, lambda *_: None, [Row("a gRPC probe with TLS, among {:,} checks", grpc_probe)]),
     Setup(100, fill_sidecars, [Row("one check changes beside {:,} sidecars", check_change)]),
-    Setup(100, lambda *_: None, [Row("{:,} clients watch one key, which changes", key_change)]),
-    Setup(
-        20,
-        fill_small_folders,
-        [Row("the first read of a changed folder of {:,} keys", small_folder_read)],
-    ),
-    Setup(200, fill_folder, [Row("100 clients watch {:,} keys, one changes", folder_change(100))]),
-    Setup(
-        200,
-        fill_folder,
-        [Row("with Raft, 100 clients watch {:,} keys, one changes", folder_change(100))],
-        raft=True,
-    ),
-    Setup(
-        3000,
-        fill_folder,
-        [
-            Row("the first read of a changed folder of {:,} keys", folder_read),
-            Row("10 clients watch {:,} keys, one changes", folder_change(10)),
-        ],
-    ),
     Setup(
         10_000,
         fill_catalog,

@@ -144,7 +144,7 @@ async def test_no_change_is_lost_while_workers_come_and_go():
         callers = asyncio.gather(*map(call, "abcdefgh" * 2))
         for number in range(3):
             async with member(f"worker-{number}", owner) as worker:
-                await until(lambda: worker.calls._executor.served["plain"].started > 20)  # noqa: B023
+                await until(lambda: worker.calls._executor.served["plain"].started > 20)
         has_ended.set()
         await callers
         for key, count in sent.items():

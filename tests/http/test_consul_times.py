@@ -2,9 +2,11 @@
 
 import pytest
 
-from bench.reports import consul_changes, consul_times
+from bench.reports import consul_changes, consul_keys, consul_times
 from bench.routes import rows, times
 from bench.routes.scene import scene
+
+SETUPS = [*consul_changes.SETUPS, *consul_keys.SETUPS]
 
 
 @pytest.mark.slow
@@ -23,15 +25,15 @@ def test_what_is_measured_beside_consul(monkeypatch: pytest.MonkeyPatch) -> None
 @pytest.mark.slow
 def test_the_agent_answers_each_row_of_the_benchmark_of_routes(monkeypatch):
     monkeypatch.setattr(times, "ROUNDS", 1)
-    with scene(times.SMALL, 1 + len(consul_changes.SETUPS), raft=False) as small:
+    with scene(times.SMALL, 1 + len(SETUPS), raft=False) as small:
         for name in rows.ROWS:
             assert name.endswith(rows.WITH_RAFT) or times.milliseconds(name, small)[0] > 0, name
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("number", range(len(consul_changes.SETUPS)))
+@pytest.mark.parametrize("number", range(len(SETUPS)))
 def test_what_is_measured_beside_consul_under_change(number, monkeypatch):
-    setup = consul_changes.SETUPS[number]
+    setup = SETUPS[number]
     monkeypatch.setattr(consul_changes, "MEMORY_CHANGES", 1)
     with consul_times.pool(None, 1, 1 + number) as [agent]:  # own ports, for parallel runs
         setup.fill(agent, 5)

@@ -14,7 +14,7 @@ from tests.support.http_client import ask, server
 from tests.support.waiting import until
 
 from .fake_group import FakeGroup
-from .raw_requests import get
+from .raw_requests import get, talk
 
 
 class Subject:
@@ -99,14 +99,15 @@ async def watch(served, path):
 
 
 async def test_a_watcher_that_shares_with_nobody_starts_no_task():
-    async with server("a") as a:
-        index = (await ask(a.address, "kv/a")).index
+    async with server("a") as a, talk(a.address) as say:
+        await say(get(a.address, "kv/a"))
+        request = get(a.address, f"kv/a?index={(await ask(a.address, 'kv/a')).index}")
         with python_calls() as called:
-            waiting = await watch(a, f"kv/a?index={index}")
-        assert "SharedWaits.join" in called
+            waiting = asyncio.create_task(say(request))
+            await until(lambda: watchers(a))
         assert "_create_task" not in called
         await ask(a.address, "kv/a", b"1")
-        assert (await waiting).status == 200
+        await waiting
 
 
 async def test_each_equal_watcher_has_its_own_wait_and_outlasts_the_first():

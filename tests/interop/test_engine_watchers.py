@@ -27,7 +27,10 @@ def group_of(server):
 async def voters():
     """Yields the servers of the leader and of its two followers."""
     async with AsyncExitStack() as stack:
-        folder, enter = stack.enter_context(tempfile.TemporaryDirectory()), stack.enter_async_context
+        folder, enter = (
+            stack.enter_context(tempfile.TemporaryDirectory()),
+            stack.enter_async_context,
+        )
         servers, seeds = {}, []
         for name in "abc":
             node = await enter(gossip.Node(name, bind="127.0.0.1:0", seeds=seeds, state=True))

@@ -115,6 +115,7 @@ async def test_a_handler_may_not_apply_changes_to_the_catalog():
             assert len(services.look().hosts()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("aead", ["evp", "cryptography"])  # the core calls that under its lock
 async def test_a_handler_that_interrupts_a_busy_node_reads_right_and_cannot_write(aead):
     outcomes, is_running = Counter(), True

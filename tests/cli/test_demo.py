@@ -170,10 +170,10 @@ def test_lines_in_a_pipe_are_plain_ascii_with_a_line_a_step(run: Callable[[str],
     assert out.isascii()
     assert "\x1b" not in out
     lines = out.splitlines()
-    assert lines[0] == "gossip demo: 3 nodes on 127.0.0.1, stock LAN timers"
+    assert lines[0] == "gossip demo: 3 nodes on 127.0.0.1 form a cluster, and survive a crash"
     told = [line.split()[0] for line in lines if re.match(r"\w+ +\d+\.\d\d s  ", line)]
     assert told == [*STEPS, "ok"]
-    assert "suspicion 4 s" in lines[1], "three nodes need no confirmation"
+    assert "silent gets 4 s" in lines[2], "three nodes need no confirmation"
 
 
 def test_a_terminal_shows_what_each_member_knows(run: Callable[[str], Run]) -> None:

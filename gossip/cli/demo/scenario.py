@@ -81,7 +81,8 @@ class Scenario:
     # Running the steps.
 
     async def run(self) -> bool:
-        self._emit(Kind.BEGAN, f"{self.count} nodes on 127.0.0.1, stock LAN timers", self.timers())
+        text = f"{self.count} nodes on 127.0.0.1 form a cluster, and survive a crash"
+        self._emit(Kind.BEGAN, text, self.timers())
         for step in self.steps:
             if not await self._run_step(step):
                 return False

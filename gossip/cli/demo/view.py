@@ -84,12 +84,11 @@ def next_steps(record: Record) -> list[str]:
 
 
 def timers(facts: Mapping[str, Fact]) -> list[str]:
-    """Formats the protocol timers in two lines, from the facts of the first record."""
-    low, high, k = (facts[key] for key in ("suspicion_min", "suspicion_max", "confirmations"))
-    sooner = f"{low:.3g} to {high:.3g} s ({k} confirmations: {low:.3g} s)" if k else f"{low:.3g} s"
+    """Explains the protocol's default timers in two lines, from the facts of the first record."""
+    low, high = facts["suspicion_min"], facts["suspicion_max"]
+    seconds = f"{low:.3g} to {high:.3g}" if facts["confirmations"] else f"{low:.3g}"
     return [
-        f"probe {facts['probe_interval']:g} s, timeout {facts['probe_timeout']:g} s, "
-        f"{facts['indirect_checks']} indirect; suspicion {sooner}",
-        f"gossip {facts['gossip_interval']:g} s to {facts['gossip_nodes']} nodes, each claim "
-        f"{facts['retransmissions']} times; push/pull {facts['push_pull_interval']:g} s",
+        f"Each node pings another every {facts['probe_interval']:g} s, and passes news on to "
+        f"{facts['gossip_nodes']} every {facts['gossip_interval']:g} s.",
+        f"A crash is noticed at once; a node that is only silent gets {seconds} s.",
     ]

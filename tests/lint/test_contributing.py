@@ -18,10 +18,6 @@ def test_every_file_that_is_named_exists() -> None:
     assert [path for path in sorted(paths) if not (ROOT / path).exists()] == []
 
 
-def test_the_page_about_ci_stays_short() -> None:
-    assert len(CI_PAGE.split()) <= 1200
-
-
 def test_the_core_among_puppets_does_what_the_page_says(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

@@ -135,10 +135,10 @@ STEPS = {
         ),
         with_lines(types=BASKET, entry="Basket", new="Basket()"),
     ],
-    "add a function to a dict": [shop(), shop(below=function("close"))],
+    "add a function to an `Entries`": [shop(), shop(below=function("close"))],
     "rename a function": [shop(), with_new_names(below=FORMER_NAMES), with_new_names()],
     "add or remove `serial=True`": [LOCKED, SERIAL],
-    "move a function to another dict": [
+    "move a function to another `Entries`": [
         shop(above=function("about")),
         shop(above=function("about_wishes", "wishes")),
     ],

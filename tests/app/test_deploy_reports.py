@@ -74,7 +74,7 @@ async def test_a_split_dict_causes_a_warning_but_no_problem(world, store, name, 
     deploys = await filled(world, store, shop(above=function("about")))
     await deploys.roll(shop(above=function(name, "wishes")))
     assert bool(await deploys.check()) == is_split
-    assert ("may belong in the dict of add" in caplog.text) == is_split
+    assert ("may belong in the Entries of add" in caplog.text) == is_split
     assert not deploys.problems()
 
 

@@ -84,7 +84,7 @@ async def test_a_rollback_drops_an_extra_field_that_was_declared_under_its_name(
 @with_and_without_store
 @story_test()
 async def test_the_first_worker_with_an_added_function_has_all_entries(world, store):
-    old, new = STEPS["add a function to a dict"]
+    old, new = STEPS["add a function to an `Entries`"]
     deploys = await shipped(world, store, old)
     assert len((await deploys.start(new)).carts.local) == len(USERS)
     world.kill(deploys.workers.pop().host)

@@ -462,7 +462,7 @@ def test_a_function_that_could_bypass_the_turns_of_its_dict_is_refused(kind, ord
     def write(key: str) -> None: ...
     async def read(key: str) -> None: ...
 
-    message = "read shares its dict with write, which has serial=True. Give read serial=True"
+    message = "read shares its Entries with write, which has serial=True. Give read serial=True"
     app, shared = kind("shop"), {"handover": gossip.Entries[str, int]()}
     (first, options), (second, later) = [(write, {"serial": True}), (read, {})][::order]
     app.function(**shared, **options)(first)

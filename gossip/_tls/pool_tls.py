@@ -84,11 +84,11 @@ def pool_server_context(ring: Keyring, purpose: str) -> PoolSSLContext | None:
     return PoolSSLContext(ring, purpose, server=True) if ring.keys else None
 
 
-def prepare_contexts(ring: Keyring, purpose: str) -> None:
+def prepare_contexts(keys: tuple[bytes, ...], purpose: str) -> None:
     """Does ahead of time what the first connection in each direction would: it derives the
     certificates, builds the contexts, and so imports what they need. Raises OSError."""
-    _context(ring.keys, purpose, True)
-    client = _context(ring.keys, purpose, False)
+    _context(keys, purpose, True)
+    client = _context(keys, purpose, False)
     client.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname=purpose)  # imports `idna`
 
 

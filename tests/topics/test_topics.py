@@ -9,6 +9,7 @@ import os
 import queue
 import socket
 import ssl
+import threading
 
 import pytest
 
@@ -18,6 +19,7 @@ from gossip._link import frames
 from gossip._link import limits as link_limits
 from gossip._link.ack_monitor import AckMonitor
 from gossip._link.frames import Hello, frame
+from gossip._tls.load_key import load_cert_and_key
 from gossip._tls.pool_tls import PoolSSLContext
 from gossip._tls.transport import TLSTransport
 from gossip._topics import limits
@@ -355,6 +357,25 @@ async def test_a_key_rotation_in_the_middle_of_a_burst_loses_nothing():
             sockets = b._links.sockets
             assert all(map(sockets._is_trusted, sockets._sockets))
         assert not gaps
+
+
+async def test_a_thread_builds_the_contexts_of_tls_for_a_new_key(monkeypatch):
+    threads, new_key = [], gossip.generate_key()
+
+    def load(*arguments):
+        threads.append(threading.current_thread())
+        load_cert_and_key(*arguments)
+
+    async with pair(key=KEY) as (a, b), b.topic("news") as news:
+        a.topic("news").publish(b"before")
+        await anext(news)
+        monkeypatch.setattr("gossip._tls.pool_tls.load_cert_and_key", load)
+        for change, key in ("add", new_key), ("use", new_key), ("remove", KEY):
+            getattr(a.keyring, change)(key)
+            getattr(b.keyring, change)(key)
+        sockets = b._links.sockets
+        await until(lambda: threads and all(map(sockets._is_trusted, sockets._sockets)))
+    assert threading.current_thread() not in threads
 
 
 @pytest.mark.parametrize("cause", ["_gap", "_on_drop"])

@@ -71,7 +71,7 @@ async def test_a_frame_that_has_ended_is_not_unfinished_while_the_rest_waits():
     data = read_of(*range(5))
     link.connection.data_received(data[:3])
     link.connection.data_received(data[3:])
-    assert len(link.got) < 5
+    assert link.got == [0]
     assert (link.on_partial_read.call_count, link.connection.is_within_message) == (2, False)
 
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from gossip._io import slices
-from gossip._io.slices import Pace, Sliced
+from gossip._io.slices import Pace, Sliced, free_in_slices
 
 ITEM_MS = 0.01
 
@@ -125,6 +125,21 @@ async def test_callbacks_get_the_same_slices(loop):
 
     work()
     assert (await loop.run(done.wait(), host=lambda turn: 10))[3] == about(5)
+
+
+async def test_the_values_of_a_dropped_dict_are_freed_in_slices(loop):
+    class Value:
+        def __del__(self):
+            loop.spend()
+
+    async def until_empty():
+        while values:
+            await asyncio.sleep(0)
+
+    values = {number: Value() for number in range(500)}
+    free_in_slices(values)
+    assert len(values) > 400
+    assert max(await loop.run(until_empty())) == about(0.5)
 
 
 async def test_while_the_clock_stands_still_a_count_ends_the_slice(loop):

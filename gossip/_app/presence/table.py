@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from gossip._app.values.codec import pack, unpack
-from gossip._io.slices import Sliced
+from gossip._io.slices import Sliced, free_in_slices
 
 _NO_META = pack(None)
 
@@ -128,7 +128,9 @@ class Table:
                 del self._readers[topic]
 
     def close(self) -> None:
-        self.closed, self.topics = True, {}
+        topics, self.closed, self.topics = self.topics, True, {}
+        free_in_slices(max(topics.values(), key=len, default={}))
+        free_in_slices(topics)
         for readers in self._readers.values():
             for reader in readers:
                 reader.wake.set()

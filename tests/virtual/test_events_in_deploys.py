@@ -6,6 +6,7 @@ import pytest
 
 import gossip.sim
 
+from .programs import member
 from .random_deploys import Deploy, play
 
 
@@ -30,3 +31,39 @@ def test_a_worker_that_meets_two_separate_pools_gets_no_old_events(kept):
     them only if `skip_old_events` raises the minimum time in fewer cases."""
     counts = play(kept)
     assert (counts["old"], counts["twice"]) == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("workers", "delay"), [(3, 0.001), pytest.param(24, 0.05, marks=pytest.mark.slow)]
+)
+@gossip.sim.test(seeds=1)
+async def test_workers_that_still_dial_a_dead_seed_get_the_event_of_a_command(
+    world, workers, delay
+):
+    """The command leaves before its next round of gossip."""
+    seeds, received, expected = ["first", "off"], [], []
+
+    async def listen(name):
+        node = gossip.Node(name, seeds=seeds)
+        events = node.events(gossip.UserEvent, snapshot=False)
+        async with node:
+            async for event in events:
+                received.append((name, event.name))
+
+    async def command(name):
+        async with gossip.Node(name, seeds=seeds) as node:
+            expected.extend((each.name, name) for each in node.alive() if each.name != name)
+            node.send_event(name)
+
+    world.network(delay=(delay / 10, delay))
+    world.crash(await world.run(member, "off"))
+    await world.run(listen, "first")
+    await asyncio.gather(*(world.run(listen, f"new-{n}") for n in range(workers)))
+    await asyncio.sleep(2)
+    for number in range(5):
+        world.start(command, f"refresh-{number}")
+        await asyncio.sleep(1)
+    await asyncio.sleep(5)
+    expected = [each for each in expected if not each[0].startswith("refresh")]
+    assert len(expected) == 5 * (workers + 1)
+    assert sorted(received) == sorted(expected)

@@ -4,6 +4,7 @@ from django.conf import settings
 from django.core.wsgi import get_wsgi_application
 from django.http import JsonResponse
 from django.urls import path
+from gunicorn.workers.base import Worker
 
 import gossip.blocking
 from gossip._host.gunicorn_master import current_worker
@@ -28,14 +29,25 @@ def view(request, page):
     return JsonResponse(count.at_owner(page), safe=False)
 
 
-def report_and_run():
+def report_before_run(worker):
     """Reports only when the integration has started the node by itself."""
-    from gossip.contrib.django import node
 
-    report_start(node.get())
-    run()
+    def report_and_run():
+        from gossip.contrib.django import node
+
+        report_start(node.get())
+        run()
+
+    run, worker.run = worker.run, report_and_run
+
+
+def load_and_report(worker):
+    load_wsgi(worker)
+    report_before_run(worker)
 
 
 urlpatterns = [path("views/<page>", view)]
-worker = current_worker()
-run, worker.run = worker.run, report_and_run
+if current_worker():
+    report_before_run(current_worker())
+else:  # with --preload, the workers are forked later
+    load_wsgi, Worker.load_wsgi = Worker.load_wsgi, load_and_report

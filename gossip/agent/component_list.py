@@ -22,6 +22,7 @@ from gossip.agent.components.tags_file import TagsFileComponent
 from gossip.agent.components.wan_gateway import GatewayComponent
 from gossip.agent.config.option_names import format_config_error
 from gossip.agent.data_dir_lock import DataDirLock
+from gossip.agent.kept_name import KeptNameComponent
 from gossip.agent.remembered_members import RememberedMembersComponent
 
 OUTER_COMPONENTS: tuple[type[Component], ...] = (
@@ -32,6 +33,7 @@ OUTER_COMPONENTS: tuple[type[Component], ...] = (
 """Components that start before the node and stop after it."""
 
 INNER_COMPONENTS: tuple[type[Component], ...] = (
+    KeptNameComponent,
     KeysComponent,
     TagsComponent,
     TagsFileComponent,

@@ -16,7 +16,7 @@ from pathlib import Path
 from tests.interop.engine.pool import engine_site
 from tests.interop.lab.postgres import POSTGRES
 from tests.interop.lab.releases import site_of
-from tests.recorded import agents
+from tests.recorded import agents, names
 from tests.recorded.recordings import COMMITS, ROOT, archive_of, has, pack
 from tests.support.postgres import Postgres
 
@@ -60,6 +60,8 @@ def main(version):
             if has(version, data):
                 (folder / f"agent-{kind}").mkdir()
                 asyncio.run(record_agent(version, kind, folder, packages))
+        if has(version, "name of an agent"):
+            names.write(folder / "name", packages)
         check_is_anonymous(folder)
         pack(version, folder)
     print(f"{archive_of(version).relative_to(ROOT)}: {archive_of(version).stat().st_size} bytes")

@@ -31,12 +31,14 @@ FIRST_RELEASE = {
     "denials of files": "0.14.0",
     "keys before raft": "0.14.0",
     "ledger": "0.15.0",
+    "name of an agent": "0.16.0",
 }
 RECORDS = {"flag": b"on", "binär": bytes(range(256)), "empty": b"", "large": b"large" * 20_000}
 
 
 def has(version, data):
-    return VERSIONS.index(version) >= VERSIONS.index(FIRST_RELEASE[data])
+    """The first release of a kind of data may be the next one, which `VERSIONS` lacks."""
+    return [*map(int, version.split("."))] >= [*map(int, FIRST_RELEASE[data].split("."))]
 
 
 def releases_with(data):

@@ -9,8 +9,9 @@ from gossip.catalog import Catalog, Instance
 
 
 def list_services(catalog: Catalog, name: str) -> dict[str, Any]:
-    """Lists the instances of one service, or of all if `name` is empty."""
-    names = [name] if name else catalog.services()
+    """Lists the instances of one service, or of all if `name` is empty. A lookup ignores case,
+    so `Web` and `web` need only one."""
+    names = [name] if name else {each.lower(): each for each in catalog.services()}.values()
     return {"services": [_instance_to_json(each) for name in names for each in catalog.find(name)]}
 
 

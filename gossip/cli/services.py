@@ -41,6 +41,7 @@ def command(
     response = _ask(rpc, name, seed, key_file, label)
     has_agent = not isinstance(response, Catalog)
     found = (response if has_agent else list_services(response, name))["services"]
+    summary = summarize(found)
     if out.as_json:
         out.json({"services": found})
     elif name and found:
@@ -57,11 +58,11 @@ def command(
         ]
         out.table(("NODE", "ID", "ADDRESS", "STATUS", "TAGS", "REASON"), rows)
     elif not name:
-        out.table(("NAME", "PASSING", "TAGS"), summarize(found))
+        out.table(("NAME", "PASSING", "TAGS"), summary)
     if name and not found:
         raise click.ClickException(f"there is no service {name!r} in this pool")
     if not name:
-        out.summary(counted(len({each["service"] for each in found}), "service"))
+        out.summary(counted(len(summary), "service"))
 
 
 def _ask(rpc: _options.Rpc, name: str, seed: str | None, key_file: str | None, label: str) -> Any:
@@ -77,17 +78,17 @@ def _ask(rpc: _options.Rpc, name: str, seed: str | None, key_file: str | None, l
 
 
 def summarize(found: Sequence[Mapping[str, Any]]) -> list[tuple[str, str, str]]:
-    """Returns one summary row per service."""
+    """Returns one summary row per service. As in lookups, the case of a name does not matter."""
     services = defaultdict(list)
     for each in found:
-        services[each["service"]].append(each)
+        services[each["service"].lower()].append(each)
     return [
         (
-            name,
+            max(each["service"] for each in instances),  # prefers lowercase
             f"{sum(each['status'] == 'passing' for each in instances)}/{len(instances)}",
             " ".join(sorted({tag for each in instances for tag in each["tags"]})),
         )
-        for name, instances in sorted(services.items())
+        for _, instances in sorted(services.items())
     ]
 
 

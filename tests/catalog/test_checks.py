@@ -107,6 +107,28 @@ async def test_the_pool_is_not_told_what_stands_in_a_url_to_check(answer, said) 
     assert (status, said in output, "secret" in output) == (ILL, True, False), output
 
 
+@pytest.mark.parametrize(("status", "health"), [(200, WELL), (503, ILL)])
+@pytest.mark.parametrize(
+    "response",
+    [
+        b"HTTP/1.1 %d Text\r\nContent-Length: 2\r\n\r\n" + "äöü".encode(),
+        b"HTTP/1.1 %d Text\r\nTransfer-Encoding: chunked\r\n\r\nno chunk",
+        b"HTTP/1.1 103 Hints\r\n\r\nHTTP/1.1 %d Text\r\nContent-Length: 1\r\n\r\nlonger",
+        b"HTTP/1.1 %d Text\r\nContent-Length: 0\r\n\r\nHTTP/1.1 200 OK\r\n\r\n",
+    ],
+    ids=["length in characters", "not chunked", "after a hint", "a second response"],
+)
+async def test_only_the_status_counts_if_the_body_does_not_match_its_head(response, status, health):
+    async def serve(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write(response % status)
+        writer.close()
+
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        found, output = await HTTP("http://{}:{}/".format(*server.sockets[0].getsockname())).look()
+    assert (found, f"{status} Text" in output) == (health, True), output
+
+
 async def test_an_http_check_accepts_an_ipv4_address_in_brackets() -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from gossip.catalog import HTTP, Health
+from gossip.catalog.check_cas import https_verification
 from tests.support.certificates import certificate
 
 PROGRAM = """
@@ -74,6 +75,48 @@ def test_https_trusts_a_ca_that_is_installed_between_the_registration_and_the_pr
     (file := tmp_path / "both.pem").write_bytes(certificate("a"))
     command = [sys.executable, "-c", LATE_CA, file]
     assert subprocess.check_output(command, text=True, timeout=60) == "passing"
+
+
+@pytest.mark.sockets
+@pytest.mark.parametrize("scheme", ["https", "http"])
+async def test_a_ca_without_key_usage_is_trusted_also_after_a_redirect(
+    tmp_path, monkeypatch, request, scheme
+):
+    def strict_as_since_python_3_13():
+        context = create()
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        return context
+
+    async def answer(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        status = "200 OK" if writer.get_extra_info("sslcontext") else "302 Found"
+        writer.write(f"HTTP/1.0 {status}\r\nLocation: {urls['https']}\r\n\r\n".encode())
+        writer.close()
+
+    pytest.importorskip("aiohttp")
+    subprocess.run(["sh", "-ec", PLAIN_CA], cwd=tmp_path, check=True, capture_output=True)
+    context, create = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context
+    context.load_cert_chain(tmp_path / "web.pem", tmp_path / "web.key")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
+    monkeypatch.setattr(ssl, "create_default_context", strict_as_since_python_3_13)
+    https_verification.cache_clear()
+    request.addfinalizer(https_verification.cache_clear)
+    async with (
+        await asyncio.start_server(answer, "127.0.0.1", ssl=context) as secure,
+        await asyncio.start_server(answer, "127.0.0.1") as plain,
+    ):
+        servers = {"https": secure, "http": plain}
+        urls = {k: f"{k}://127.0.0.1:{v.sockets[0].getsockname()[1]}/" for k, v in servers.items()}
+        health, output = await HTTP(urls[scheme]).look()
+        assert health is Health.PASSING, output
+
+
+PLAIN_CA = """
+new="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+openssl req -x509 $new -subj /CN=ca -keyout ca.key -out ca.pem
+openssl req -x509 $new -subj /CN=web -keyout web.key -out web.pem -CA ca.pem -CAkey ca.key \
+    -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:false
+"""
 
 
 @pytest.mark.sockets

@@ -203,6 +203,20 @@ def test_what_this_agent_cannot_know_is_no_unknown_name(name, kind, code):
     assert not message.flags & dns.flags.AA
 
 
+@pytest.mark.parametrize(
+    ("name", "kind"),
+    [
+        ("web.service.consul.consul", "A"),
+        ("web.service.consul.consul", "SRV"),
+        ("_web._tcp.consul.consul", "SRV"),
+        ("a.node.consul.consul", "AAAA"),
+    ],
+)
+def test_a_name_that_the_search_domain_has_doubled_does_not_exist(name, kind):
+    """After SERVFAIL, musl would not ask for the real name."""
+    assert ask(name, kind).rcode() == dns.rcode.NXDOMAIN
+
+
 def test_an_agent_that_has_not_joined_says_so_instead_of_nobody():
     for name in ("web.service.consul", "nobody.service.consul", "a.node.consul"):
         assert ask(name, ready=False).rcode() == dns.rcode.SERVFAIL

@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterable
 from ipaddress import ip_address
 from typing import Any, Self
 
+from gossip._io.cleanup_steps import close_all
 from gossip._io.server_socket import ServerSocket, streams
-from gossip._io.tasks import hold, spawn
+from gossip._io.tasks import cancel_and_wait, hold, spawn
 from gossip._util.closing_mixin import Starting
 from gossip._util.server_access_rules import cross_site_error, parse_listen_address
 
@@ -41,9 +42,7 @@ class Server(Starting):
         return self
 
     async def close(self) -> None:
-        await self._server_socket.close()
-        for task in self._tasks:
-            task.cancel()
+        await close_all(self._server_socket.close, lambda: cancel_and_wait(*self._tasks))
 
     def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         hold(self._tasks, spawn(self._serve(reader, writer)))

@@ -241,3 +241,23 @@ async def test_a_leave_notes_why_the_vote_has_not_moved(tmp_path, monkeypatch, e
     await engine.start()
     await engine.close(leave=True)
     assert engine.handover_failure[:8] == failure
+
+
+@pytest.mark.parametrize("steps", [1, 2, 3, 5, 8])
+async def test_a_cancelled_close_ends_the_engine_and_its_requests(tmp_path, monkeypatch, steps):
+    async def begun(_):
+        pass
+
+    program(tmp_path, monkeypatch)
+    one = engine_process.Engine("a", dict, begun, lambda _: None, lambda: None)
+    await one.start()
+    closing = asyncio.create_task(one.close())
+    for _ in range(steps):
+        await asyncio.sleep(0)
+    closing.cancel()
+    async with asyncio.timeout(PATIENCE):
+        await asyncio.wait([closing])
+        await one._process.wait()
+        with pytest.raises(gossip.ClosedError):
+            await one.call("status", {})
+        await one.close()

@@ -8,6 +8,7 @@ import pytest
 import gossip
 from gossip import rpc
 from gossip.mesh import Mesh
+from gossip.servers import dns, metrics
 from gossip.servers.http import Server
 from gossip.servers.http.wan.gateway import GatewayServer
 from tests.support.http_client import server
@@ -79,6 +80,49 @@ async def test_an_rpc_client_closes_its_connection():
         assert served._connections
         await cancel_close(client)
         await until(lambda: not served._connections)
+
+
+async def close_briefly(closable, steps):
+    """The close may have ended within these iterations."""
+    closing = asyncio.create_task(closable.close())
+    for _ in range(steps):
+        await asyncio.sleep(0)
+    closing.cancel()
+    await asyncio.wait([closing])
+
+
+@pytest.mark.parametrize("steps", range(1, 6))
+async def test_an_rpc_client_can_be_closed_again(steps):
+    async with serf_node("a") as node, rpc.Server(node, "127.0.0.1:0") as served:
+        client = await rpc.Client(str(served.address)).connect()
+        await close_briefly(client, steps)
+        await client.close()
+
+
+SERVERS = {
+    "rpc": lambda found: rpc.Server(found.node, "127.0.0.1:0"),
+    "dns": lambda found: dns.Server(found, "127.0.0.1:0"),
+    "metrics": lambda _: metrics.Server(None, "127.0.0.1:0"),
+}
+
+
+@pytest.mark.parametrize("steps", range(1, 4))
+@pytest.mark.parametrize("kind", SERVERS)
+async def test_a_server_drops_its_clients_and_one_that_is_just_arriving(kind, steps):
+    async with services("a") as found, SERVERS[kind](found) as served:
+        port, loop = (
+            (served._tcp_socket if kind == "dns" else served._server_socket),
+            asyncio.get_running_loop(),
+        )
+        with socket.create_connection(served.address) as early:
+            await until(lambda: port._clients.transports)
+            with socket.create_connection(served.address) as late:
+                await until(lambda: port._clients.count() == 2, every=0)
+                await close_briefly(served, steps)
+                for client in early, late:
+                    client.setblocking(False)
+                    # The servers drop an idle client by themselves, but later.
+                    assert await asyncio.wait_for(loop.sock_recv(client, 1), 3) == b""
 
 
 async def test_a_mesh_closes_its_port_while_it_waits_for_unsent_data():

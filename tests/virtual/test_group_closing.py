@@ -90,3 +90,18 @@ async def test_a_cancelled_close_still_stops_the_engine(world):
             await asyncio.wait_for(group.close(), 0.5)
         assert await seconds_until_free(world, other) == 0
         await holder
+
+
+@pytest.mark.parametrize("steps", range(1, 8))
+@gossip.sim.test(seeds=1)
+async def test_a_close_that_is_cancelled_at_any_step_stops_the_engine(world, steps):
+    async with voter_and_client() as (_, group):
+        await group.map.set("key", b"")
+        closing = asyncio.create_task(group.close())
+        for _ in range(steps):
+            await asyncio.sleep(0)
+        closing.cancel()
+        await asyncio.wait([closing])
+        assert group._tag not in group._node.local_member.tags
+        with pytest.raises(gossip.ClosedError):
+            await group.map.get("key")

@@ -14,6 +14,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from gossip._io import clock, limits
+from gossip._io.cleanup_steps import close_all
+from gossip._io.tasks import cancel_and_wait
 from gossip._runtime.storage.uptime import FIRST_HOUR, resume_point, tombstone_cutoff
 from gossip._store.rows import Conflict, Row, StoreError
 from gossip._store.store import Store
@@ -78,10 +80,10 @@ class StoredRecords:
 
     async def close(self) -> None:
         """Saves the last changes."""
-        if self._task is None:
-            return
-        self.abandon()
-        await asyncio.wait([self._task])
+        if self._task is not None:
+            await close_all(lambda: cancel_and_wait(self._task), self._save_last_changes)
+
+    async def _save_last_changes(self) -> None:
         try:
             async with asyncio.timeout(limits.DISK_END_SECONDS):
                 await self._save_changes()

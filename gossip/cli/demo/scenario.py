@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 import gossip
 from gossip._core import retransmit_limit, suspicion_k, suspicion_min_ns
+from gossip._io.cleanup_steps import close_all
 from gossip.cli.demo.cluster import Cluster, DemoNode, lagging, names, wait_for_all
 from gossip.cli.demo.record import Fact, Kind, Record, Show
 from gossip.cli.demo.workers import Workers
@@ -91,8 +92,8 @@ class Scenario:
         return True
 
     async def close(self) -> None:
-        await self.cluster.close()  # first, so that the workers do not wait for a handover
-        await self._workers.close()
+        # The cluster goes first, so that the workers do not wait for a handover.
+        await close_all(self.cluster.close, self._workers.close)
 
     def suspects(self, each: DemoNode) -> bool:
         """Returns whether a node suspects the killed node."""

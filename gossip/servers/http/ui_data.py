@@ -14,6 +14,7 @@ import gossip
 from gossip._admin import app_view
 from gossip._admin.connectivity import uptime_of
 from gossip._admin.context import AdminContext
+from gossip._io.cleanup_steps import close_all
 from gossip._io.randomness import rng
 from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.jsonable import to_jsonable
@@ -71,8 +72,7 @@ class UIData:
         self._tasks = [spawn(each) for each in follow]
 
     async def close(self) -> None:
-        await cancel_and_wait(*self._tasks)
-        await self._readings.close()
+        await close_all(lambda: cancel_and_wait(*self._tasks), self._readings.close)
 
     async def read(self, since: str, wanted: Sequence[str]) -> dict[str, Any]:
         """Returns the agent's state, the rows that have changed, and the state of some reports.

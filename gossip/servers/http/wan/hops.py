@@ -9,6 +9,7 @@ from contextlib import suppress
 from yarl import URL
 
 import gossip
+from gossip._io.cleanup_steps import close_all
 from gossip._io.seed_functions import as_list
 from gossip.catalog.load_balancing import nearest
 from gossip.catalog.records import GATEWAY
@@ -87,8 +88,7 @@ class WanForwarder(Forwarder):
         return await super().forward(datacenter, request)
 
     async def close(self) -> None:
-        await super().close()
-        await self.siblings.close()
+        await close_all(super().close, self.siblings.close)
 
     async def datacenters(self) -> list[str]:
         """Returns the names of all reachable datacenters, nearest first."""

@@ -19,7 +19,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from hashlib import sha256
-from pathlib import Path
+from pathlib import Path, PurePath
 
 import gossip
 from gossip._io.env_defaults import NameWithSuffix
@@ -32,7 +32,7 @@ _SUFFIX_DIGITS = 6  # one more than a port has
 _log = logging.getLogger("gossip")
 
 
-def with_kept_name(config: gossip.Config, data_dir: str | None) -> gossip.Config:
+def with_kept_name(config: gossip.Config, data_dir: str | PurePath | None) -> gossip.Config:
     """Returns the configuration with the agent's name, unless the user has given one."""
     if not data_dir or config.name is not None or os.environ.get("GOSSIP_NAME", "").strip():
         return config
@@ -64,7 +64,7 @@ class KeptNameComponent(Component):
         yield
 
 
-def _path_in(data_dir: str) -> Path:
+def _path_in(data_dir: str | PurePath) -> Path:
     return Path(data_dir).expanduser() / "name"
 
 

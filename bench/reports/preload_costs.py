@@ -49,12 +49,15 @@ print(json.dumps(found))
 """
 
 
+def measure(kind: str) -> dict[str, float]:
+    return dict(json.loads(subprocess.check_output([sys.executable, "-c", MASTER, kind])))
+
+
 def main() -> None:
     runs: dict[str, list[dict[str, float]]] = {"plain": [], "keeps": []}
     for _ in range(ROUNDS):
         for kind, results in runs.items():
-            output = subprocess.check_output([sys.executable, "-c", MASTER, kind])
-            results.append(json.loads(output))
+            results.append(measure(kind))
     print(f"{'':24}{'plain':>8}{'keeps':>8}")
     for name in runs["keeps"][0]:
         medians = (statistics.median(each[name] for each in results) for results in runs.values())

@@ -12,6 +12,7 @@ import httpx
 import pytest
 
 import gossip
+from bench.reports import preload_costs
 from tests.support.processes import need, running
 from tests.support.waiting import until
 
@@ -124,6 +125,12 @@ async def test_a_worker_that_uwsgi_replaces_after_an_upgrade_serves(tmp_path):
 async def test_a_worker_without_such_a_master_keeps_nothing_even_if_it_forks(tmp_path, command):
     with server(tmp_path, WSGI + "os.fork() or os._exit(0)", *command):
         assert not (await ask(tmp_path))["keeps"]
+
+
+def test_the_workers_share_what_their_master_keeps():
+    preload_costs.measure("plain")  # writes the bytecode
+    plain, keeps = map(preload_costs.measure, ["plain", "keeps"])
+    assert keeps["its own memory, MB"] - plain["its own memory, MB"] < keeps["master, MB"] / 2
 
 
 def test_a_master_starts_no_thread_and_imports_no_package_that_gevent_would_patch():

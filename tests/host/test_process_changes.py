@@ -33,6 +33,7 @@ SERVERS = {
 # A pattern of "host stage change", and the words with which the page lists that change.
 LISTED = {
     r"exit-hook gossip\._host\.interpreter_exit$": "one `atexit` handler",
+    r"fork-hook gossip\._host\.preloading$": "one hook for forks",
     r"(running|closed) exit-hook (gossip.*\.threads|weakref|concurrent\..*)$": "for the exit",
     r"(running|closed) fork-hook (gossip|concurrent)\.": "hooks for [forks]",
     r"(running|closed) log-guard gossip\b": "loggers under `gossip` get a guard",

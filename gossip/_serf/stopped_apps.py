@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from math import inf
 
-from gossip._serf.channel_tag import served_channels
+from gossip._serf.channel_tag import may_have_channels, served_channels
 from gossip.members import UP, Member, Status
 
 
@@ -59,9 +59,10 @@ class StoppedApps:
     def among(self, members: Sequence[Member]) -> set[str]:
         """The apps that have failed workers, but whose last worker has stopped."""
         failed = [each for each in members if each.status is Status.FAILED]
-        if not failed:
-            return set()
-        served = {it for each in members if each.status in UP for it in served_channels(each.meta)}
-        failures = [(app, each.since) for each in failed for app in served_channels(each.meta)]
+        workers = (each for each in failed if may_have_channels(each.meta))
+        failures = [(app, each.since) for each in workers for app in served_channels(each.meta)]
         down = {app for app, at in failures if at > self._served_at.get(app, -inf)}
-        return {app for app, _ in failures} - down - served
+        if not (stopped := {app for app, _ in failures} - down):
+            return stopped
+        metas = {each.meta for each in members if each.status in UP}
+        return stopped.difference(*map(served_channels, filter(may_have_channels, metas)))

@@ -26,7 +26,7 @@ from bench.routing.model_rows import ROWS, Row
 from gossip._io.randomness import rng
 from gossip.catalog.routing.endpoints import Endpoint, Endpoints
 from gossip.catalog.routing.streams import expected_progress
-from gossip.catalog.routing.targets import Target
+from gossip.catalog.routing.targets import Target, Targets, seed_of
 from gossip.members import Address
 
 _STATUS_OF_FAULT = {"503": 503, "404": 404, "200": 200, "break": 200}
@@ -40,7 +40,9 @@ class Result(NamedTuple):
 
 class RandomChoice(Endpoints):
     def choose(self, *_: object) -> Endpoint:
-        return rng.choices(self._usable.endpoints, cum_weights=self._usable.weight_sums)[0]
+        return self._endpoint(
+            *rng.choices(self._usable.targets, cum_weights=self._usable.weight_sums)
+        )
 
 
 class _Response(NamedTuple):
@@ -63,10 +65,14 @@ class _Run:
         self._bad = 0
         self._callers = [rule() for _ in range(row.callers)]
         weights = enumerate(row.weights or [1] * row.instances)
-        targets = [Target(Address("web", port), it, False, False, ()) for port, it in weights]
+        listed = [
+            Target(Address("web", port), seed_of("web", port), it, False, False, ())
+            for port, it in weights
+        ]
+        targets = Targets({each.address: each for each in listed})
         for caller in self._callers:
             if row.idle_streams:
-                caller.update(targets[:-1])
+                caller.update(Targets({each.address: each for each in listed[:-1]}))
                 self._open_idle_streams(caller)
             caller.update(targets)
         self._unloaded = Endpoints()  # knows the instance of each key

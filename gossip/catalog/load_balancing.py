@@ -29,7 +29,7 @@ class WeightedChoice(Generic[T]):
     __slots__ = ("_cumulative_weights", "_items", "_random", "_total")
 
     def __init__(self, items: Sequence[T], weight: Callable[[T], int]) -> None:
-        weights = [float(weight(each)) for each in items]
+        weights = [*map(float, map(weight, items))]
         self._items = items
         self._cumulative_weights = list(accumulate(weights if any(weights) else [1.0] * len(items)))
         self._total = self._cumulative_weights[-1] if items else 0.0

@@ -1,4 +1,4 @@
-"""Spreads one piece of work over turns of the event loop, however many callers wait for it."""
+"""One piece of work that a task does in slices, and that any caller can finish at once."""
 
 from __future__ import annotations
 
@@ -6,50 +6,64 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
 
-from gossip._io import clock
+from gossip._io.slices import Pace
 from gossip._io.tasks import spawn
 from gossip.errors import StateError
 
-SLICE_SECONDS_MAX = 0.05
-"""Without a limit, several pieces of work on one loop would lengthen each other's slices."""
-
 
 class SlicedWork:
-    """Runs the first step at once, and the others in a task that outlives a cancelled caller.
+    """Only the loop's thread may use it.
 
     Args:
-        steps: does the work, and yields after each step but the last.
-
-    Attributes:
-        progress: the number of steps so far. Any thread may read it.
-        task: None if one step was enough.
+        steps: does the work, and yields wherever it may pause.
+        tasks: holds the task while it runs. Its owner cancels that.
     """
 
-    def __init__(self, steps: Iterator[None]) -> None:
+    def __init__(self, steps: Iterator[None], tasks: list[asyncio.Task[None]]) -> None:
         self._steps = steps
-        self.progress = 0
-        self.task = None if self._run_for(0.0) else spawn(self._run())
+        self._tasks = tasks
+        self._task: asyncio.Task[None] | None = None
+        self.is_done = False
+
+    def step(self) -> bool:
+        """Returns whether work is left."""
+        try:
+            next(self._steps)
+        except StopIteration:
+            self.is_done = True
+        return not self.is_done
+
+    def finish(self) -> None:
+        while self.step():
+            pass
+
+    def start(self) -> None:
+        """Leaves the rest to a task, which outlives a cancelled caller."""
+        if self._task is None and not self.is_done:
+            self._task = spawn(self._run())
+            self._tasks.append(self._task)
+            self._task.add_done_callback(self._forget)
+
+    def _forget(self, task: asyncio.Task[None]) -> None:
+        self._tasks.remove(task)
+        self._task = None
 
     async def wait(self) -> None:
-        """Returns when the work has ended, was cancelled, or has found its node closed."""
-        if self.task is not None and not self.task.done():
-            await asyncio.wait([self.task])
+        """Returns when the work has ended, was cancelled, or has found its node closed. Work that
+        fits into one slice needs no task."""
+        if self._task is None:
+            pace = Pace()
+            while self.step() and not pace.is_over():
+                pass
+            self.start()
+        if (task := self._task) is not None and not self.is_done:
+            await asyncio.wait([task])
+            if not task.cancelled():
+                task.result()
 
     async def _run(self) -> None:
-        """On a busy loop, one step in each turn would take seconds. So a slice lasts as long as the
-        loop's other work did, in the shorter of the last two turns."""
-        earlier = latest = 0.0
+        pace = Pace()
         with suppress(StateError):
-            while not self._run_for(min(earlier, latest, SLICE_SECONDS_MAX)):
-                paused_at = clock.monotonic()
-                await asyncio.sleep(0)
-                earlier, latest = latest, clock.monotonic() - paused_at
-
-    def _run_for(self, seconds: float) -> bool:
-        """Runs at least one step. Returns whether the work has ended."""
-        ends_at = clock.monotonic() + seconds
-        for _ in self._steps:
-            self.progress += 1
-            if clock.monotonic() >= ends_at:
-                return False
-        return True
+            while self.step():
+                if pace.is_over():
+                    await pace.next_turn()

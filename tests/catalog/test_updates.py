@@ -7,7 +7,8 @@ import random
 
 import pytest
 
-from gossip.catalog import Intentions, Services, discovery, intentions, tracker
+from gossip._io import slices
+from gossip.catalog import Intentions, Services, discovery, intentions
 from tests.support.catalog_nodes import node, services, until
 from tests.support.invented_members import QUIET, alive, claim, receive
 from tests.support.waiting import until as eventually
@@ -16,10 +17,10 @@ from tests.support.waiting import until as eventually
 async def test_only_a_change_of_the_service_itself_drops_its_results():
     async with services("a") as a:
         await a.register("web", port=80)
-        before = discovery.compute_choice(a._tracker, a.find, "web", None, False)
+        before = discovery.compute_choice(a._tracker, ("pick", "web", None, False))
         a.node.state["unrelated"] = b"1"
         await a.register("db")
-        assert discovery.compute_choice(a._tracker, a.find, "web", None, False) is before
+        assert discovery.compute_choice(a._tracker, ("pick", "web", None, False)) is before
         await a.register("web", port=81)
         assert a.pick("web").port == 81
 
@@ -50,9 +51,10 @@ async def test_a_member_that_registers_later_is_followed_from_then_on():
         await until(a, "web", [])
 
 
-async def test_existing_records_are_read_over_many_turns_and_a_find_meanwhile_gets_all():
+async def test_existing_records_are_read_over_many_turns_and_a_find_meanwhile_gets_all(monkeypatch):
+    monkeypatch.setattr(slices, "SLICE_ITEMS_MAX", 4)
     async with services("a") as a:
-        count = 4 * tracker.LOAD_AT_ONCE
+        count = 64
         for number in range(count):
             await a.register("web", id=str(number))
         late = Services(a.node)

@@ -13,7 +13,8 @@ import httpx
 import pytest
 
 import gossip
-from gossip.catalog import Balancer, Services, sliced_work, tracker
+from gossip._io import slices
+from gossip.catalog import Balancer, Services
 from gossip.catalog.routing import lookup
 from gossip.catalog.table import Catalog
 from gossip.contrib.aiohttp import middleware
@@ -23,7 +24,7 @@ from tests.support.processes import need
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.sockets
-INSTANCES = 20 * tracker.LOAD_AT_ONCE
+INSTANCES = 320
 URL = f"http://s{INSTANCES - 1}/"  # its record is read last
 
 
@@ -44,7 +45,7 @@ async def web_worker(monkeypatch):
         learn(*arguments)
 
     monkeypatch.setattr(Catalog, "learn", counted)
-    monkeypatch.setattr(sliced_work, "clock", SimpleNamespace(monotonic=lambda: worker.now))
+    monkeypatch.setattr(slices, "time", SimpleNamespace(perf_counter=lambda: worker.now))
     monkeypatch.setattr(lookup, "LOOP_SECONDS", SECONDS_MAX)
     async with await asyncio.start_server(respond, "127.0.0.1") as server, node("a") as own:
         worker.port = server.sockets[0].getsockname()[1]
@@ -87,17 +88,15 @@ async def most_records_in_a_turn(worker, requests, other_work_seconds=0.0):
 async def test_the_first_requests_read_each_record_once_and_few_in_each_turn(monkeypatch, get):
     async with web_worker(monkeypatch) as worker:
         requests = asyncio.gather(*(get(worker.services) for _ in range(3)))
-        assert await most_records_in_a_turn(worker, requests) == tracker.LOAD_AT_ONCE
+        assert await most_records_in_a_turn(worker, requests) <= 2
         assert (await requests, worker.read) == ([204] * 3, INSTANCES)
 
 
-@pytest.mark.parametrize(("seconds", "records"), [(0.03, 32), (10, 64)])
-async def test_a_busy_loop_gives_the_load_half_its_time_in_bounded_slices(
-    monkeypatch, seconds, records
-):
+@pytest.mark.parametrize(("seconds", "records"), [(0.031, 16), (10, 50)])
+async def test_a_busy_loop_gives_the_load_longer_but_bounded_slices(monkeypatch, seconds, records):
     async with web_worker(monkeypatch) as worker:
         request = asyncio.create_task(by_aiohttp(worker.services))
-        assert await most_records_in_a_turn(worker, request, seconds) == records
+        assert await most_records_in_a_turn(worker, request, seconds) in (records, records + 1)
         assert await request == 204
 
 
@@ -126,7 +125,7 @@ async def test_the_load_goes_on_if_the_first_request_is_cancelled(monkeypatch):
 
 async def test_a_request_fails_if_the_node_closes_during_the_load(monkeypatch):
     async with web_worker(monkeypatch) as worker:
-        monkeypatch.setattr(Catalog, "build_instances", lambda _: iter(int, 1))  # endless
+        monkeypatch.setattr(Catalog, "build_one", lambda _: True)  # endless
         request = await begin_request(worker)
         await worker.services.node.close()
         await worker.services.close()
@@ -169,12 +168,12 @@ async def test_threads_and_loops_share_one_catalog_if_the_node_is_blocked(monkey
 
 async def test_a_thread_waits_for_as_long_as_the_load_proceeds(monkeypatch):
     async with web_worker(monkeypatch) as worker:
-        wait, finder = lookup.LoopCall.wait, worker.services._parts.states.routes.lookup
+        wait, tracker = lookup.LoopCall.wait, worker.services._parts.tracker
 
         def expire_after_each_step(call, seconds):
-            before = finder._load_progress()
+            before = tracker.progress
             while not wait(call, 0.001):
-                if finder._load_progress() != before:
+                if tracker.progress != before:
                     return False
             return True
 

@@ -10,7 +10,6 @@ import gossip.sim
 from gossip._host import phases
 from gossip.blocking.lazy_node import StartedNode
 from gossip.catalog import TTL, Services
-from gossip.catalog.routing.lookup import Lookup
 from gossip.catalog.routing.targets import Query
 from gossip.contrib._worker_service import WorkerService
 from tests.app.pool import on
@@ -93,7 +92,7 @@ async def test_a_lookup_beside_a_blocked_loop_finds_a_replaced_worker_once(world
     if has_left:
         await world.stop(old.host)
     await asyncio.sleep(1)
-    found = Lookup(caller.services._tracker, bool)._find_in_snapshot(Query("web", None))
+    found = caller.services._parts.states.routes.lookup._find_in_snapshot(Query("web", None))
     assert [(each.members, each.weight) for each in found.targets] == [(("old",), 1)]
 
 

@@ -107,7 +107,7 @@ class Balancer:
         if tag is not None and not isinstance(tag, str):
             raise gossip.WrongTypeError(f"a tag must be a string, not {tag!r}")
         states, name = states or self._states(), service.lower()
-        if (state := states.get(name, tag)) is None:
+        if (state := states.get(name, tag, key)) is None:
             raise _no_instance(states.routes, Query(name, tag))
         request = Request(state, repeat, key, self._patience)
         if (endpoint := kind.choose_first(request)) is None:

@@ -60,6 +60,7 @@ PEERS: dict[str, Path | str] = {
     "beside_go": lab.GO,
     "codec_of_the_library": lab.GO,
     "bench_swarm": lab.GO,
+    "bench_member_events": lab.GO,
     "bench_kinship": KINSHIP,
     "bench_ring": KINSHIP,
     "bench_request_load": lab.BIN / "nats-server",

@@ -37,12 +37,23 @@ from bench.gates.bench_udp import LOAD, populated
 from bench.reports import consul_times
 from bench.support import children, lab, manual, packets
 from bench.support.figures import rounded
+from bench.support.member_events import (
+    CHANGES,
+    FEATURES,
+    MEMBERS,
+    failures,
+    new_tags,
+    our_node,
+    push_pull,
+    python_members,
+    serf_pool,
+    their_node,
+)
 from gossip._core import Envelope
-from gossip._serf.tags import encode_tags
 from gossip.blocking import Node
 from gossip.catalog.kv import KEY, encode_entry
 
-MEMBERS, KEYS, TURNS = 10_000, 100_000, 7
+KEYS, TURNS = 100_000, 7
 EVENTS, PINGS, FOLDERS = 400, 1000, 50  # of one turn
 VALUE = bytes(100)
 
@@ -64,27 +75,6 @@ def cost(node: lab.Node, work: Callable[[], object]) -> float:
     return node.settle() - before
 
 
-def our_node() -> lab.Node:
-    return lab.Node([sys.executable, "-P", "-m", "bench.peers.serf_node"])
-
-
-def their_node() -> lab.Node:
-    return lab.Node([lab.GO, "serf"], GOMAXPROCS="1")
-
-
-def serf_pool() -> bytes:
-    """Every second member has `role="web"`."""
-    tags = [encode_tags({"role": role, "zone": "eu-west-1a"}) for role in ("web", "db")]
-    return packets.push_pull(MEMBERS, metas=tags, versions=packets.SERF_VSN)
-
-
-def first_push_pull(start: Callable[[], lab.Node], state: bytes) -> float:
-    with lab.running(node := start()):
-        taken = cost(node, partial(node.exchange, state))
-        assert node.counters()["joins"] == 1 + MEMBERS
-        return taken
-
-
 def burst(node: lab.Node) -> float:
     """Five events ride on each ping, whose ack paces the burst."""
     first = node.counters()["events"]
@@ -101,10 +91,23 @@ def repeated(node: lab.Node, line: str) -> float:
     return cost(node, lambda: [node.counters(line) for _ in range(20)]) / 20
 
 
+def member_events() -> Iterator[Row]:
+    works = {
+        f"a push/pull of {MEMBERS:,} new members, until a reader has them": push_pull,
+        f"{CHANGES:,} changes of tags among them": new_tags,
+        f"{CHANGES:,} failures among them": failures,
+    }
+    for what, work in works.items():
+        yield row(what, "Serf", partial(work, our_node), partial(work, their_node))
+    for feature, what in FEATURES.items():
+        ours = partial(python_members, partial(our_node, feature), feature)
+        theirs = partial(python_members, their_node, feature)
+        yield row(f"{CHANGES:,} Python nodes join, change and fail{what}", "Serf", ours, theirs)
+
+
 def beside_serf() -> Iterator[Row]:
+    yield from member_events()
     state = serf_pool()
-    merges = (partial(first_push_pull, start, state) for start in (our_node, their_node))
-    yield row(f"a push/pull of {MEMBERS:,} new members, until a reader has them", "Serf", *merges)
     with lab.running(*(nodes := (our_node(), their_node()))):
         bursts = (partial(burst, node) for node in nodes)
         yield row("a user event in a burst, until a reader has it", "Serf", *bursts)

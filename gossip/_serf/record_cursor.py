@@ -87,18 +87,14 @@ class _Listing:
 
 class Cursor:
     """A position in the change log, for the shared records or for those of all nodes. A slow reader
-    may skip values that were overwritten, but never misses a key.
-
-    Attributes:
-        is_behind: whether the last batch has left changes unread.
-    """
+    may skip values that were overwritten, but never misses a key."""
 
     def __init__(self, records: Callable[[], Records], prefix: bytes, shared: bool) -> None:
         self._records = records
         self.prefix = prefix
         self._shared = shared
         self._position: tuple[Any, ...] = _START
-        self.is_behind = False
+        self._is_behind = False  # whether the last batch has left changes unread
         self._listing: _Listing | None = _Listing()  # None unless a snapshot is due
         self._sorting: Iterator[tuple[Record, ...] | None] | None = None
 
@@ -115,7 +111,7 @@ class Cursor:
         )
         if found is None:
             self._listing = _Listing()
-        self._position, self.is_behind, batch = found or (_START, True, [])
+        self._position, self._is_behind, batch = found or (_START, True, [])
         return batch
 
     def _extend_listing(self) -> _Listing:
@@ -128,10 +124,10 @@ class Cursor:
         """Returns the next batch of changes: [] if there are no more, None if the caller should
         call again. The first result is a `RecordsSnapshot`."""
         if self._listing is None:
-            return [*map(_change_of, self._read())] or (None if self.is_behind else [])
+            return [*map(_change_of, self._read())] or (None if self._is_behind else [])
         if self._sorting is None:
             listing = self._extend_listing()
-            if self.is_behind:
+            if self._is_behind:
                 return None
             self._sorting = listing.sort_by_index()
         if (records := next(self._sorting)) is None:
@@ -144,14 +140,14 @@ class Cursor:
         caller can pause anywhere. A new cursor yields the existing records as changes. Only one
         that has fallen too far behind yields a snapshot."""
         index = self._records().index
-        if self._position is _START and not self.is_behind:
+        if self._position is _START and not self._is_behind:
             self._listing = None
         while True:
             if self._listing is None:
                 yield from map(_change_of, self._read())
             else:
                 yield from self.look() or ()
-            if self._listing is None and (self.index >= index or not self.is_behind):
+            if self._listing is None and (self.index >= index or not self._is_behind):
                 return
             yield None
 
@@ -167,7 +163,7 @@ class Cursor:
         cursor."""
         while True:
             listing = self._extend_listing()
-            if not self.is_behind:
+            if not self._is_behind:
                 self._listing = None
                 return listing.records()
 

@@ -12,6 +12,7 @@ from tests.virtual.idle_hours import HOUR, idle_for
 
 from .topic_pool import pool
 
+pytestmark = pytest.mark.usefixtures("both_event_paths")
 idle_or_active = pytest.mark.parametrize("topics", [None, True], ids=["idle", "active"])
 
 

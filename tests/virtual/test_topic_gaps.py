@@ -10,6 +10,7 @@ import pytest
 import gossip
 import gossip.sim
 
+pytestmark = pytest.mark.usefixtures("both_event_paths")
 WORKERS = "w0", "w1", "w2", "w3"
 
 

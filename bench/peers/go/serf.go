@@ -29,12 +29,12 @@ func runSerf() error {
 	if err != nil {
 		return err
 	}
-	var joins, userEvents atomic.Int64
+	var members, userEvents atomic.Int64
 	go func() {
 		for event := range events {
 			switch event := event.(type) {
 			case serf.MemberEvent:
-				joins.Add(int64(len(event.Members)))
+				members.Add(int64(len(event.Members)))
 			case serf.UserEvent:
 				userEvents.Add(1)
 			}
@@ -54,7 +54,7 @@ func runSerf() error {
 			}
 			query.Close()
 		}
-		print(map[string]any{"joins": joins.Load(), "events": userEvents.Load()})
+		print(map[string]any{"members": members.Load(), "events": userEvents.Load()})
 	}
 	return nil
 }

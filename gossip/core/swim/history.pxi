@@ -7,19 +7,34 @@ cdef struct history_t:
 
 cdef struct histories_t:
     uint64_t changes
+    uint32_t count                          # of the used indexes
     uint64_t[HISTORY_MEMBERS_MAX] names     # their hashes
     uint64_t[HISTORY_MEMBERS_MAX] changed   # `changes` at the last event
-    history_t* members[HISTORY_MEMBERS_MAX] # NULL from the first unused one on
+    history_t* members[HISTORY_MEMBERS_MAX]
 
 
 cdef uint32_t histories_find(const histories_t* self, uint64_t name) noexcept nogil:
-    """The index of this name, or else the index to reuse for it."""
-    cdef uint32_t at, oldest = 0
-    for at in range(<uint32_t>HISTORY_MEMBERS_MAX):
-        if self.names[at] == name or self.members[at] == NULL:
+    """The index of this name; NONE if it has no history."""
+    cdef uint32_t at
+    for at in range(self.count):
+        if self.names[at] == name:
             return at
-        if self.changed[at] < self.changed[oldest]:
-            oldest = at
+    return NONE
+
+
+cdef uint32_t histories_claim(histories_t* self) noexcept nogil:
+    """An unused index, or else the one that has not changed for longest; NONE if out of memory."""
+    cdef uint32_t at, oldest = 0
+    cdef uint64_t lowest = UINT64_MAX
+    if self.count < HISTORY_MEMBERS_MAX:
+        self.members[self.count] = <history_t*>calloc(1, sizeof(history_t))
+        if self.members[self.count] == NULL:
+            return NONE
+        self.count += 1
+        return self.count - 1
+    for at in range(self.count):
+        if self.changed[at] < lowest:
+            oldest, lowest = at, self.changed[at]
     return oldest
 
 
@@ -34,15 +49,14 @@ cdef bint histories_add(histories_t* self, table_t* table, int64_t now_ns, const
         return True
     cdef uint64_t name = table_hash(table, identity_name(event.identity))
     cdef uint32_t at = histories_find(self, name)
-    if self.names[at] != name and not is_trouble:
-        return True
-    if self.members[at] == NULL:
-        self.members[at] = <history_t*>calloc(1, sizeof(history_t))
+    if at == NONE:
+        if not is_trouble:
+            return True
+        at = histories_claim(self)
+        if at == NONE:
+            return False
+        self.names[at], self.members[at].count, self.members[at].is_down = name, 0, False
     cdef history_t* history = self.members[at]
-    if history == NULL:
-        return False
-    if self.names[at] != name:
-        self.names[at], history.count, history.is_down = name, 0, False
     if event.kind == EVENT_UNREACHED and history.is_down:
         return True
     cdef uint8_t* copy = <uint8_t*>malloc(data.len + 1)
@@ -63,10 +77,10 @@ cdef bint histories_add(histories_t* self, table_t* table, int64_t now_ns, const
 
 
 cdef void histories_copy(const histories_t* self, uint64_t name, events_t* to) noexcept nogil:
-    cdef uint32_t at = 0 if self == NULL else histories_find(self, name)
+    cdef uint32_t at = <uint32_t>NONE if self == NULL else histories_find(self, name)
     cdef uint64_t i, count = 0
     cdef event_t event
-    if self != NULL and self.names[at] == name:
+    if at != NONE:
         count = self.members[at].count
     for i in range(count - min(count, <uint64_t>HISTORY_FACTS_MAX), count):
         event = self.members[at].events[i % HISTORY_FACTS_MAX]
@@ -75,8 +89,8 @@ cdef void histories_copy(const histories_t* self, uint64_t name, events_t* to) n
 
 cdef void histories_free(histories_t* self, identities_t* identities) noexcept nogil:
     cdef uint32_t at, i
-    for at in range(0 if self == NULL else <uint32_t>HISTORY_MEMBERS_MAX):
-        for i in range(0 if self.members[at] == NULL else <uint32_t>HISTORY_FACTS_MAX):
+    for at in range(0 if self == NULL else self.count):
+        for i in range(<uint32_t>HISTORY_FACTS_MAX):
             event_release(&self.members[at].events[i], identities)
         free(self.members[at])
     free(self)

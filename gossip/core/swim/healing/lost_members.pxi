@@ -86,10 +86,9 @@ cdef uint32_t lost_find(swim_t* s, slice_t name) noexcept nogil:
     return NONE
 
 
-cdef inline bint goes_before(const lost_member_t* one, const lost_member_t* other) noexcept nogil:
-    if one.answered != other.answered:
-        return not one.answered
-    return one.since_ns < other.since_ns
+cdef inline uint64_t eviction_rank(const lost_member_t* lost) noexcept nogil:
+    """By `answered`, and then by time. One number makes the search short."""
+    return <uint64_t>(lost.answered != 0) << 63 | <uint64_t>lost.since_ns
 
 
 cdef uint32_t lost_slot_new(swim_t* s) noexcept nogil:
@@ -99,10 +98,11 @@ cdef uint32_t lost_slot_new(swim_t* s) noexcept nogil:
     cdef heal_t* heal = s.heal
     cdef uint32_t oldest = 0
     cdef uint32_t at
+    cdef uint64_t lowest = UINT64_MAX
     if heal.count == LOST_MAX:
         for at in range(heal.count):
-            if goes_before(&heal.lost[at], &heal.lost[oldest]):
-                oldest = at
+            if eviction_rank(&heal.lost[at]) < lowest:
+                oldest, lowest = at, eviction_rank(&heal.lost[at])
         lost_drop(s, oldest)
     if heal.count == heal.capacity and not array_grow(
             <void**>&heal.lost, &heal.capacity, sizeof(lost_member_t), 16):

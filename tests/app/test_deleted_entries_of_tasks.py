@@ -40,6 +40,11 @@ def sensors(app, worker, *, task, store=""):
     async def detach_all() -> None:
         readings.clear()
 
+    @app.function(handover=readings, serial=False)
+    async def detach_and_report(sensor: str) -> None:
+        del readings[sensor]
+        await asyncio.sleep(3)
+
     def in_a_thread(sensor, stop):
         while not stop.is_set():
             reading = readings[sensor]
@@ -60,12 +65,17 @@ def sensors(app, worker, *, task, store=""):
         finally:
             await asyncio.sleep(1)
             readings.pop(sensor, None)
+            worker.has_cleaned_up = True
 
     async def takes_it_out(sensor):
         reading = readings.pop(sensor)
         await asyncio.sleep(1)
         readings[sensor] = reading + 1
         await asyncio.Event().wait()
+
+    async def takes_it_out_once(sensor):
+        readings[sensor] = readings.pop(sensor)
+        await in_a_clean_up(sensor)
 
     async def counts(sensor):
         await asyncio.sleep(2)
@@ -111,6 +121,31 @@ async def test_the_task_of_a_deleted_entry_cannot_change_the_next_one(world, tas
     await asyncio.sleep(0.05)
     await asyncio.gather(detach, on(worker, worker.attach.at_owner("roof", 500)))
     assert await final_reading(worker) in (500, 501)
+
+
+@pytest.mark.parametrize("task", ["in_a_clean_up", "takes_it_out_once"])
+@story_test()
+async def test_an_entry_that_is_created_while_the_deleting_call_runs_is_another_one(world, task):
+    worker = await attached(world, task)
+    detach = on(worker, worker.detach_and_report.at_owner("roof"))
+    await asyncio.sleep(0.05)
+    await asyncio.gather(detach, on(worker, worker.attach.at_owner("roof", 500)))
+    assert await final_reading(worker) == 500
+
+
+@story_test()
+async def test_a_task_that_has_put_its_entry_back_has_no_right_to_do_so_again(world):
+    worker = await attached(world, "takes_it_out_once")
+    await on(worker, worker.detach_and_report.at_owner("roof"))
+    assert await final_reading(worker) is None
+
+
+@story_test()
+async def test_a_clean_up_may_remove_an_entry_that_is_gone(world):
+    worker = await attached(world, "by_removal")
+    await on(worker, worker.detach.at_owner("roof"))
+    assert await final_reading(worker) is None
+    assert worker.has_cleaned_up
 
 
 @story_test()

@@ -102,6 +102,14 @@ async def test_beside_a_task_the_call_only_warns(world, caplog):
 
 
 @story_test()
+async def test_an_entry_that_has_grown_too_large_only_warns(world, caplog, monkeypatch):
+    monkeypatch.setattr(limits, "ENTRY_BYTES_MAX", 50_000)
+    worker = await with_a_user(world)
+    await on(worker, worker.put.at_owner("ada", "page"))
+    assert "cannot hand over the entry 'ada'" in caplog.text
+
+
+@story_test()
 async def test_after_a_burst_only_samples_are_encoded_and_they_fail_no_reader(
     world, caplog, monkeypatch
 ):

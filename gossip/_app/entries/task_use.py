@@ -20,23 +20,20 @@ class TaskUse:
 
     Attributes:
         has_taken_it: the task has removed the entry, and has not put it back.
-        has_lost_it: a call has deleted the entry. A later entry of this key is another one.
+        deletions: that of `Group.deletions` when the run began. Once it differs, an entry of this
+            key is another one.
     """
 
     group: Group
     key: bytes
+    deletions: int
     is_running: bool = True
     has_taken_it: bool = False
-    has_lost_it: bool = False
 
     def may_change(self) -> bool:
-        return not self.has_lost_it and (self.has_taken_it or self.group.entries.has_key(self.key))
-
-    def check_for_deletion(self) -> None:
-        """Call this between two calls for the key, before the second can add another entry. Whoever
-        has taken the entry out may still put it back."""
-        if not (self.key in self.group.taken or self.group.entries.has_key(self.key)):
-            self.has_lost_it = True
+        if self.group.deletions.get(self.key, 0) != self.deletions:
+            return False
+        return self.has_taken_it or self.group.entries.has_key(self.key)
 
 
 current: ContextVar[TaskUse | None] = wrappers.inherited(ContextVar("task", default=None))

@@ -31,8 +31,10 @@ cdef class GuardedDict:
     cdef inline int require_write(self, key) except -1:
         cdef Run run = executing_call()
         if self.is_own(run, key):
-            return 0
-        if run is not None and run.opened == <void*>self and run.served.mapping is self:
+            item = run.served.taken.get(run.key) if run.served.taken else None
+            if item is None or run in <tuple>item[2]:
+                return 0
+        elif run is not None and run.opened == <void*>self and run.served.mapping is self:
             if key in self._local:
                 return 0
         self._require_write(key)

@@ -12,8 +12,9 @@ _TROUBLED = "suspect", "silent", "unstable"
 
 
 def is_down(statuses: Collection[str]) -> bool:
-    """Whether an app has lost all its workers. A client serves nothing, so it does not count."""
-    serving = [each for each in statuses if each != "client"]
+    """Whether an app has lost all its workers. A client serves nothing, and neither does a worker
+    that is still starting."""
+    serving = [each for each in statuses if each not in ("client", "starting")]
     return bool(serving) and all(each in _LOST for each in serving)
 
 
@@ -22,8 +23,9 @@ def app_health(
 ) -> dict[str, Any]:
     """Returns the level of the app and of each worker; a level is None if nothing is wrong.
 
-    `fault` is the text of the worst finding, apart from failed members: they may have been
-    replaced long ago. `well` counts the workers without a problem. A client is no worker.
+    `fault` is the text of the worst finding, apart from failed members, which the page words
+    itself; `advice` is that of their worst. `well` counts the workers without a problem. A client
+    is no worker.
 
     Args:
         statuses: those of the workers, by name.
@@ -42,6 +44,8 @@ def app_health(
     return {
         "level": FAIL if has_none else level,
         "is_down": has_none,
+        "has_lost": "failed" in statuses.values(),
+        "advice": next((it["text"] for it in findings if it["code"] == "members"), None),
         "fault": faults[0]["text"] if faults else None,
         "workers": levels,
         "well": sum(each is None for each in levels.values()),

@@ -5,11 +5,13 @@ Sums over the workers cannot be subtracted: in a deploy, they lose the counts of
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import TypeAlias
 
-from gossip._admin.app_summary import latency
+from gossip._admin.by_worker import ByWorker
 from gossip._admin.workers import Worker
+from gossip._io.slices import Sliced
 from gossip._runtime.remote.report_request import AppReport, Fields, Report, number
 
 NEW_SECONDS = 10.0
@@ -23,14 +25,16 @@ Counters: TypeAlias = dict[str, Report | None]
 """The last report of each worker that was asked; None if it has sent none yet."""
 
 
-def recent_rates(workers: Sequence[Worker], counters: Counters) -> dict[tuple[str, str], Fields]:
+async def recent_rates(
+    workers: Sequence[Worker], counters: Counters
+) -> dict[tuple[str, str], Fields]:
     """Returns `calls` and `errors` a second, and the fields of `latency`, by app and function.
     They cover the time since the reports in `counters`, which this call replaces."""
-    before, changes = dict(counters), dict[tuple[str, str], dict[str, Fields]]()
+    before, changes = dict(counters), defaultdict[tuple[str, str], ByWorker](ByWorker)
     counters.clear()
-    for worker in workers:
+    async for worker in Sliced(workers):
         name, report = worker.member.name, worker.report
-        last = counters[name] = before.get(name)
+        last = counters[name] = before.pop(name, None)  # frees the old reports one by one
         if report is None:
             continue
         counters[name] = report
@@ -38,14 +42,14 @@ def recent_rates(workers: Sequence[Worker], counters: Counters) -> dict[tuple[st
             earlier = last.apps.get(app) if last and last.pid == report.pid else None
             if earlier or now.uptime < NEW_SECONDS:
                 for function, change in _changes(earlier, now).items():
-                    changes.setdefault((app, function), {})[name] = change
+                    changes[app, function].add(name, change)
     return {
         key: {
-            "calls": sum(each["calls"] for each in by.values()),
-            "errors": sum(each["errors"] for each in by.values()),
-            **(latency(by, "call_seconds") or {}),
+            "calls": by.sum("calls"),
+            "errors": by.sum("errors"),
+            **(by.latency("call_seconds") or {}),
         }
-        for key, by in changes.items()
+        async for key, by in Sliced(changes.items())
     }
 
 

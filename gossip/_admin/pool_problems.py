@@ -11,6 +11,7 @@ from contextlib import suppress
 
 import gossip
 from gossip import _internal
+from gossip._admin.roster import Roster
 from gossip._admin.why import format_time
 from gossip._io.tcp_probe import probe_tcp
 from gossip._util.problem_codes import Scope, has_scope
@@ -31,7 +32,9 @@ _RESOLVED_TEXTS = {
 _NAMES_MAX = 5
 
 
-async def pool_problems(node: gossip.Node) -> Sequence[gossip.Problem]:
+async def pool_problems(
+    node: gossip.Node, roster: Roster | None = None
+) -> Sequence[gossip.Problem]:
     """Returns the node's recorded problems, and those derived from its member list."""
     now, noticed = time.time(), node.problems()
     names = [problem for problem in noticed if problem.code == "name"]
@@ -50,7 +53,7 @@ async def pool_problems(node: gossip.Node) -> Sequence[gossip.Problem]:
     return [
         *current,
         *(_internal.serf(node).clock_problems() if isinstance(node, gossip.Node) else ()),
-        *_member_problems(node, now),
+        *_member_problems(node, roster or Roster(), now),
         *_descriptor_problems(now),
     ]
 
@@ -81,22 +84,28 @@ def _is_mismatch_resolved(node: gossip.Node, problem: gossip.Problem, now: float
     )
 
 
-def _member_problems(node: gossip.Node, now: float) -> Iterator[gossip.Problem]:
+def _member_problems(node: gossip.Node, roster: Roster, now: float) -> Iterator[gossip.Problem]:
     """Yields a single problem that covers all failed members, or that says this node is
-    isolated."""
-    members = [member for member in node.members() if member.status != "left"]
-    failed = [member for member in members if member.status == "failed"]
-    failed.sort(key=lambda member: member.since, reverse=True)
-    if node.isolated:
+    isolated. A blocked member accepts connections, so the network works."""
+    members = [it for it in node.members() if it.status != "left"]
+    members = [it for it in members if it.name not in roster.replaced]
+    times = {name: crash.at for name, crash in roster.lost.items()}
+    times |= {member.name: member.since for member in members if member.status == "failed"}
+    failed = sorted(times, key=times.__getitem__, reverse=True)
+    if node.isolated and not any(each.is_blocked for each in roster.asked):
         text = "no other member answers: this machine is cut off, or all others are down"
-        yield gossip.Problem(now, "members", failed[0].name if failed else "", text)
+        yield gossip.Problem(now, "members", failed[0] if failed else "", text)
     elif failed:
-        names = ", ".join(member.name for member in failed[:_NAMES_MAX])
+        names = ", ".join(failed[:_NAMES_MAX])
         more = f" and {len(failed) - _NAMES_MAX} more" if len(failed) > _NAMES_MAX else ""
-        at = now - (time.monotonic() - failed[0].since)
+        at = now - (time.monotonic() - times[failed[0]])
         when = format_time(at, now)[:-2]
-        text = f"{len(failed)} of {len(members)} members failed, the last at {when}"
-        yield gossip.Problem(at, "members", failed[0].name, f"{text}: {names}{more}", len(failed))
+        total = len(failed) + sum(member.status != "failed" for member in members)
+        text = f"{len(failed)} of {total} members failed, the last at {when}: {names}{more}"
+        if (known := node.member(failed[0])) and known.status == "failed":
+            yield gossip.Problem(at, "members", failed[0], text, len(failed))
+        else:  # `gossip why` knows nothing of it here
+            yield gossip.Problem(at, "members", "", f"{text}: see gossip app", len(failed))
 
 
 def _descriptor_problems(now: float) -> Iterator[gossip.Problem]:

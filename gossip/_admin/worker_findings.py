@@ -10,13 +10,14 @@ from statistics import median_high, median_low
 from gossip._admin.doctor import CLOCK_WARNS, Finding, clock_finding, problem_finding
 from gossip._admin.pool_problems import RESOLVED_AFTER_SECONDS
 from gossip._admin.workers import Worker, as_seen_by, shared_problems
+from gossip._io.slices import Sliced
 from gossip._util.problem_codes import Scope, has_scope
 from gossip._util.text import listed, printable
 from gossip.evidence import Problem
 from gossip.members import Member
 
 
-def reported_findings(
+async def reported_findings(
     workers: Sequence[Worker],
     unreachable: Collection[str],
     wanted: Callable[[Problem], bool] = lambda _: True,
@@ -33,7 +34,7 @@ def reported_findings(
 
     reporters: dict[Finding, list[str]] = {}
     # Blocked workers come first, because they cause problems in the others.
-    for worker in sorted(workers, key=lambda each: not each.is_blocked):
+    async for worker in Sliced(sorted(workers, key=lambda each: not each.is_blocked)):
         for finding in _findings_of(worker.member, filter(is_news, worker.problems)):
             reporters.setdefault(finding, []).append(worker.member.name)
     found = [
@@ -44,7 +45,7 @@ def reported_findings(
     found.sort(key=lambda each: each.code == "owner")
     shared = [
         replace(worded, text=printable(worded.text), workers=at)
-        for it, at in shared_problems(workers)
+        for it, at in await shared_problems(workers)
         if wanted(it) and (worded := problem_finding(it))
     ]
     return [*_clock_findings(workers), *found, *shared]

@@ -33,3 +33,12 @@ SNAPSHOT_BUFFER_BYTES: Final = 1 << 20
 SNAPSHOT_FAILED_MAX: Final = 1024
 """Number of recently failed members that a snapshot saves, to reconnect after a restart. Equals the
 core's LOST_MAX."""
+
+CRASHES_MAX: Final = 256
+CRASHED_APPS_MAX: Final = 256
+"""How many crashes of workers a node remembers for each app, and for how many apps. Beyond it: the
+oldest are forgotten, first those that have been made good."""
+
+CRASHES_REPORTED_MAX: Final = 32
+"""How many of an app's latest crashes a node reports and an agent stores, and how many of those
+that are still open. Beyond it: others do not learn of the earlier ones."""

@@ -11,6 +11,7 @@ from gossip._util.text import one_line
 from gossip.agent.component import Component, Context
 from gossip.agent.components.catalog import CatalogComponent, CheckGraceComponent, RaftComponent
 from gossip.agent.components.connect_ca import ConnectCAComponent
+from gossip.agent.components.crash_file import CrashFileComponent
 from gossip.agent.components.dns import DNSComponent
 from gossip.agent.components.event_handlers import EventHandlersComponent
 from gossip.agent.components.http import HTTPComponent
@@ -37,6 +38,7 @@ INNER_COMPONENTS: tuple[type[Component], ...] = (
     KeysComponent,
     TagsComponent,
     TagsFileComponent,
+    CrashFileComponent,
     RememberedMembersComponent,
     MetricsComponent,
     RpcComponent,  # stops after Raft, because `gossip leave` gets its response then

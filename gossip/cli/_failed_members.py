@@ -26,14 +26,14 @@ if TYPE_CHECKING:
 
 async def ask_for_failed(pool: LocalPool, *, only_local: bool) -> list[PoolMember]:
     """Returns the failed members that nodes remember, but that are missing from `pool.members`."""
-    return failed_earlier(await ask_some(pool, pool.members, only_local=only_local), pool.members)
+    return failed_earlier(await _ask_some(pool, only_local=only_local), pool.members)
 
 
-async def ask_some(pool: LocalPool, members: Iterable[Member], *, only_local: bool) -> list[Worker]:
+async def _ask_some(pool: LocalPool, *, only_local: bool) -> list[Worker]:
     """Asks several nodes, because a node that started after a failure may not know about it."""
     from gossip._admin.workers import ask_worker  # here, as `gossip members` rarely needs it
 
-    live = await pool.as_seen_here(each for each in members if each.status == "alive")
+    live = await pool.as_seen_here(each for each in pool.members if each.status == "alive")
     local = [each for each in live if is_local(each.address.host)]
     asked = local if only_local else local + [each for each in live if each not in local]
     seconds = limits.FAILED_QUERY_SECONDS
@@ -71,6 +71,6 @@ def failed_text(rows: Sequence[PoolMember]) -> str:
 
 def failed_findings(rows: Iterable[PoolMember]) -> list[Finding]:
     """Returns a warning about the members that failed within `FAILED_WARNS_SECONDS`, if any did. It
-    is only a warning, because these members have usually been replaced by now."""
+    is only a warning, because nobody can remove these members without an agent."""
     recent = [row for row in rows if (row.age or 0) < limits.FAILED_WARNS_SECONDS]
     return [Finding("members", failed_text(recent), level="WARN")] if recent else []

@@ -8,7 +8,7 @@ import pytest
 import gossip
 from gossip._admin import app_view
 from gossip._admin.app_rates import recent_rates
-from gossip._admin.app_summary import latency
+from gossip._admin.by_worker import ByWorker
 from gossip._admin.context import AdminContext
 from gossip._admin.redaction import redacted
 from gossip._admin.workers import Worker, runs_app
@@ -22,7 +22,7 @@ from tests.support.waiting import until
 def reporting(name, uptime, fast, slow=0, errors=0, pid=1):
     seconds = {"0.001": fast, "1": fast + slow, "+Inf": fast + slow, "sum": slow / 2}
     fields = {"calls_total": fast + slow, "errors_total": errors, "call_seconds": seconds}
-    app = AppReport("serving", [], [], {"function": {"f": fields}}, {}, uptime)
+    app = AppReport("serving", [], {"function": {"f": fields}}, {}, uptime)
     return Worker(member(name), Report("host", pid, "1", [], {}, {"site": app}))
 
 
@@ -32,7 +32,7 @@ def member(name):
 
 def last_rates(*rounds):
     counters = {}
-    return [recent_rates(each, counters) for each in rounds][-1].get(("site", "f"))
+    return [asyncio.run(recent_rates(each, counters)) for each in rounds][-1].get(("site", "f"))
 
 
 def test_rates_and_latency_cover_only_the_time_since_the_last_report():
@@ -46,7 +46,7 @@ def test_rates_and_latency_cover_only_the_time_since_the_last_report():
 def test_a_percentile_has_the_finest_bound_that_all_workers_allow(order):
     def p99(*histograms):
         by = {str(number): {"seconds": it} for number, it in enumerate(histograms[::order])}
-        return latency(by, "seconds")["p99"]
+        return ByWorker(by).latency("seconds")["p99"]
 
     fine = {"0.0025": 0, "0.005": 100, "0.01": 100, "+Inf": 100, "sum": 0.3}
     assert p99({"0.0025": 100, "0.01": 100, "+Inf": 100, "sum": 0.1}, fine) == 0.005
@@ -56,7 +56,7 @@ def test_a_percentile_has_the_finest_bound_that_all_workers_allow(order):
 def test_a_timer_has_the_rates_of_its_runs():
     def timer(uptime, runs, exceptions):
         fields = {"due_entries": 1, "runs_total": runs, "exceptions_total": exceptions}
-        app = AppReport("serving", [], [], {"function": {"f": fields}}, {}, uptime)
+        app = AppReport("serving", [], {"function": {"f": fields}}, {}, uptime)
         return [Worker(member("a"), Report("host", 1, "1", [], {}, {"site": app}))]
 
     assert last_rates(timer(100, 5, 1), timer(102, 11, 3)) == {"calls": 3, "errors": 1}
@@ -81,7 +81,7 @@ def test_a_worker_that_has_missed_a_round_counts_from_its_last_report():
 async def test_the_page_gets_no_exception_of_the_agents_own_tasks():
     async with node("agent") as own:
         own._require_open().problems.dead_tasks["sync"] = "a task has failed: KeyError('secret')"
-        [finding] = (await app_view.checkup(AdminContext(own)))["findings"]
+        [finding] = (await app_view.checkup(AdminContext(own)))[0]["findings"]
     assert finding["text"] == "a background task has failed; gossip doctor has the details"
 
 
@@ -110,7 +110,7 @@ async def test_the_page_gets_no_key_entry_or_text_of_an_exception(tmp_path):
         store._on_failure(StoreError("the row secret-row is locked"))
         store.error = "the row secret-row is locked"
         context = AdminContext(own)
-        shown = [await app_view.apps(context, {}), await app_view.checkup(context)]
+        shown = [await app_view.apps(context, {}), (await app_view.checkup(context))[0]]
     [app], checkup = shown
     for findings in app["findings"], checkup["findings"]:
         assert {it["code"] for it in findings} >= {

@@ -5,12 +5,12 @@ import asyncio
 import pytest
 
 import gossip.sim
-from gossip._admin.app_summary import summarize
 from gossip._admin.workers import Worker, app_problems
 from gossip._runtime.remote.report_request import decode_response, encode_request
 from tests.app.counters import URL
 from tests.app.pool import on
 from tests.app.versions import ITEMS, Deploys, function, shop, with_and_without_store
+from tests.support.site_workers import summaries_of
 
 once = gossip.sim.test(seeds=1)
 
@@ -30,10 +30,10 @@ async def assert_only_noted(deploys, code, words):
         return Worker(node.member(node.name), decode_response(response))
 
     workers = [await on(each, ask(each.node)) for each in deploys.workers]
-    [finding] = summarize(workers, "shop", None)[0]["findings"]
+    [finding] = (await summaries_of(workers))[0]["findings"]
     assert (finding["level"], finding["code"]) == ("NOTE", code)
     assert words in finding["text"]
-    assert {each.code for each in app_problems(workers)} == {code}
+    assert {each.code for each in await app_problems(workers)} == {code}
 
 
 WITH_CREDIT = shop(fields=f"{ITEMS}; credit: int = 0; note: str = ''")

@@ -1,4 +1,4 @@
-"""The web page and `gossip doctor` at the same agent have the same level."""
+"""Through random faults, the web page and the commands say what has been done to the pool."""
 
 import random
 import time
@@ -9,11 +9,13 @@ from functools import partial
 import pytest
 
 import gossip
-from gossip._admin import commands
+from gossip._admin import commands, limits
 from gossip._admin.workers import runs_app
 from gossip._runtime.remote import remote_probe
+from gossip._serf import crash_log
 from gossip.catalog import TTL
 from gossip.servers.http import ui_reports
+from tests.http.outages import site
 from tests.support.catalog_nodes import services
 from tests.support.http_client import server
 from tests.support.page_data import Page
@@ -153,3 +155,132 @@ async def test_through_random_faults_the_page_has_the_level_of_the_doctor(seed, 
                 async with faults.of_agent() as more:
                     await until(partial(agree_on, expected | more), 60)
             await until(partial(agree_on, set()), 60)
+
+
+class Outages:
+    """Does things to the workers of two apps that share a range of ports, and keeps the truth."""
+
+    def __init__(self, site, rng):
+        self.site, self.rng = site, rng
+        self.lost = {"shop": set(), "blog": set()}  # the names of killed workers, until replaced
+        self.frozen = None
+
+    def all(self):
+        return [
+            *(self.kill_one, self.kill_all, self.replace, self.reload, self.freeze, self.dismiss),
+            *(self.site.start_agent, self.site.start_agent),
+        ]
+
+    def _of(self, app):
+        return [it for it in self.site.workers if it.app == app and it is not self.frozen]
+
+    async def _running_app(self):
+        app = self.rng.choice([*self.lost])
+        while len(self._of(app)) < 2:
+            await self.start(app)
+        return app
+
+    async def start(self, app, ports="7946-7977"):
+        await self.site.start(app, ports)
+        self.lost[app].clear()
+
+    async def _kill(self, app, victims):
+        await self.site.kill(*victims)
+        self.lost[app] |= {each.name for each in victims}
+
+    async def kill_one(self):
+        app = await self._running_app()
+        await self._kill(app, [self.rng.choice(self._of(app))])
+
+    async def kill_all(self):
+        app = await self._running_app()
+        await self._kill(app, self._of(app))
+
+    async def replace(self):
+        await self.kill_one()
+        for app in [it for it, names in self.lost.items() if names]:
+            await self.start(app, self.rng.choice(["7946-7977", "7946 or free"]))
+
+    async def reload(self):
+        """The new workers take the free ports, and so the names of killed workers of either app."""
+        app = max(self.lost, key=lambda it: (not self.lost[it], len(self._of(it))))
+        old = self._of(app)
+        for _ in range(2):
+            await self.start(app)
+        for each in old:
+            await self.site.stop(each)
+
+    async def freeze(self):
+        if self.frozen is None:
+            self.frozen = self.rng.choice(self._of(await self._running_app()))
+            await self.site.freeze(self.frozen)
+
+    async def thaw(self):
+        frozen, self.frozen = self.frozen, None
+        await self.site.thaw(frozen)
+
+    async def dismiss(self):
+        await self.kill_all()
+        for app in [it for it, names in self.lost.items() if names]:
+            assert (await self.site.run("app", app, "--dismiss"))[0] == 0
+            self.lost[app].clear()
+
+    def truth(self):
+        rows = {app: [("failed", name) for name in names] for app, names in self.lost.items()}
+        for each in self.site.workers:
+            rows[each.app].append(("blocked" if each is self.frozen else "serving", each.name))
+        rows = {app: sorted(some) for app, some in rows.items() if some}
+        down = {app for app in rows if not self._of(app)}
+        is_ill = bool(self.frozen or any(self.lost.values()))
+        return {
+            "rows on the page": rows,
+            "rows of gossip app": rows,
+            "down on the page": down,
+            "the page fails": is_ill,
+            "doctor fails": is_ill,
+            "gossip app fails": bool(down or self.frozen or not rows),
+        }
+
+    async def views(self):
+        verdict, (doctor, _) = await self.site.verdict(), await self.site.doctor()
+        on_page, of_command = (
+            {app: [row[:2] for row in some] for app, some in each.items()}
+            for each in await self.site.rows()
+        )
+        return {
+            "rows on the page": on_page,
+            "rows of gossip app": of_command,
+            "down on the page": {each["name"] for each in verdict["apps"] if each["is_down"]},
+            "the page fails": verdict["level"] == "FAIL",
+            "doctor fails": doctor == 1,
+            "gossip app fails": (await self.site.run("app", "--timeout=2"))[0] == 1,
+        }
+
+    async def check(self, steps):
+        """A busy machine may add a fault for a moment, but none that was caused may be missed."""
+        for _ in range(3):
+            views, truth = await self.views(), self.truth()
+            assert all(views[it] for it in truth if truth[it] is True), (steps, views)
+            if views == truth:
+                return
+        assert views == truth, steps
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [1, 2])
+async def test_through_random_outages_each_view_says_what_was_done(seed, monkeypatch):
+    monkeypatch.setattr(crash_log, "NOTICE_SECONDS", 0.0)  # here, a replacement always comes later
+    monkeypatch.setattr(limits, "CRASH_LOOP_TIMES", 100)
+    rng, steps = random.Random(seed), []
+    async with site(monkeypatch) as running:
+        outages = Outages(running, rng)
+        for app in "shop", "blog", "shop", "blog":
+            await outages.start(app)
+        for step in rng.sample(outages.all(), len(outages.all())):
+            steps.append(step.__name__)
+            await step()
+            await outages.check(steps)
+            if outages.frozen:
+                await running.start_agent()
+                await outages.check(steps)
+                await outages.thaw()

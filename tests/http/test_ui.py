@@ -7,6 +7,7 @@ import json
 import re
 from importlib.resources import files
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,7 +16,7 @@ from gossip._serf.coordinates import Coordinate
 from gossip.catalog import TTL, Check, Health
 from gossip.catalog.kv import KEY, encode_entry
 from gossip.catalog.records import CHECK, write_check
-from gossip.servers.http import Server, ui_readings, ui_state
+from gossip.servers.http import Server, ui_json, ui_readings, ui_state
 from gossip.servers.http.ui_feed import ITEMS_MAX, UIFeed
 from gossip.servers.http.ui_readings import Report
 from gossip.servers.http.ui_reports import REPORTS
@@ -144,7 +145,9 @@ async def test_a_slow_read_holds_no_request_and_serves_all_pages(monkeypatch) ->
     monkeypatch.setitem(REPORTS, "doctor", Report(slow, lambda _: 3600))
     async with server("a") as a:
         for _ in range(3):
-            assert (await Page(a).ask("doctor::"))["reports"] == [{"version": "", "at": None}]
+            assert (await Page(a).ask("doctor::"))["reports"] == [
+                {"version": "", "at": None, "took": 0}
+            ]
         may_end.set()
         assert (await Page(a).value("doctor"), reads) == ("done", [""])
         [report] = (await Page(a).ask("doctor::"))["reports"]
@@ -273,3 +276,14 @@ async def test_a_closed_node_is_an_error_for_the_page_and_none_for_the_log(caplo
 async def test_a_server_that_was_never_started_can_be_closed() -> None:
     async with services("a") as a:
         await Server(a, "127.0.0.1:0").close()
+
+
+async def test_a_large_response_is_encoded_in_small_parts(monkeypatch) -> None:
+    rows = [{"name": f'"{number}', "tags": (1, None, {})} for number in range(1000)]
+    value = {
+        "tables": {"members": dict(zip(map(str, range(1000)), rows, strict=True))},
+        "all": rows,
+    }
+    monkeypatch.setattr(ui_json, "encode_json", encode := Mock(wraps=ui_json.encode_json))
+    assert json.loads(await ui_json.encode_in_slices(value)) == json.loads(json.dumps(value))
+    assert max(len(json.dumps(each.args[0])) for each in encode.call_args_list) < 100

@@ -8,7 +8,7 @@ import pytest
 import gossip
 from gossip._admin import app_view, limits
 from gossip._admin.app_health import app_health
-from gossip._admin.app_summary import summarize
+from gossip._admin.roster import judge
 from gossip._admin.workers import Worker, runs_app, served_digests
 from gossip._runtime.remote import remote_probe
 from gossip.catalog import TTL, Check, Health
@@ -22,7 +22,7 @@ from tests.support.catalog_nodes import node, services
 from tests.support.dns_pool import Instance, Pool
 from tests.support.http_client import ask, server
 from tests.support.page_data import Page
-from tests.support.site_workers import app_member, seats, site, worker, workers
+from tests.support.site_workers import app_member, seats, site, summaries_of, worker, workers
 from tests.support.waiting import until
 
 NOW = 100_000.0
@@ -58,7 +58,9 @@ def test_an_app_with_a_frozen_and_a_killed_worker_has_two_of_four():
     [
         (["failed", "blocked"], "FAIL", True),
         (["failed", "client"], "FAIL", True),
-        (["failed", "starting"], "WARN", False),
+        (["failed", "starting"], "FAIL", True),
+        (["failed", "serving"], "WARN", False),
+        (["starting"], None, False),
         (["client"], None, False),
     ],
 )
@@ -72,12 +74,12 @@ def test_a_client_is_not_counted_as_a_worker():
     assert (found["well"], found["all"]) == (1, 2)
 
 
-def test_the_summary_of_an_app_whose_workers_have_all_failed_has_a_failure():
+async def test_the_summary_of_an_app_whose_workers_have_all_failed_has_a_failure():
     member = app_member("w", "site", status=gossip.Status.FAILED)
-    [summary] = summarize([Worker(member)], "site", None)
+    [summary] = await summaries_of([Worker(member)])
     first = summary["findings"][0]
-    assert (first["level"], first["text"][:16]) == ("FAIL", "app site is down")
-    assert "gossip force-leave" in first["text"]
+    assert (first["level"], first["text"][:16]) == ("FAIL", "the app is down:")
+    assert "gossip app NAME --dismiss" in first["text"]
 
 
 @pytest.mark.parametrize(
@@ -195,6 +197,10 @@ def test_the_feed_calls_maintenance_by_its_name():
     }
 
 
+async def overview(admin):
+    return await app_view.overview(admin, await judge(admin.crashes, admin.node.members(), []), {})
+
+
 def news(served):
     items = served.page._state.rows("news").values()
     return {(each["kind"], node) for each in items for node in each["nodes"]}
@@ -233,7 +239,9 @@ async def test_an_app_keeps_its_name_and_its_failed_workers_although_no_page_was
     monkeypatch.setattr(limits, "FAILED_WARNS_SECONDS", 0)
     async with server("a", **QUICK) as a, node("stays", own := a.services.node, **QUICK):
         async with workers(own, "w1", "w2", **QUICK) as started:
-            await until(lambda: a.page._admin.app_names and sum(map(runs_app, own.alive())) == 2)
+            await until(
+                lambda: a.page._admin.crashes.names and sum(map(runs_app, own.alive())) == 2
+            )
             await asyncio.gather(*(each.node.close() for each in started))
         found = await Page(a).value("verdict", such=lambda it: it["apps"][0]["is_down"])
         [view] = (await Page(a).value("apps"))["apps"]
@@ -246,7 +254,7 @@ async def test_errors_from_before_the_page_was_opened_have_their_total():
     async with server("a") as a, workers(a.services.node, "w") as [w]:
         calls = map(w.render.at_owner, ["a", "b", "c", "secret"] * 3)
         await asyncio.gather(*calls, return_exceptions=True)
-        await until(lambda: a.page._admin.app_names)
+        await until(lambda: a.page._admin.crashes.names)
         found = await Page(a).value("verdict", such=lambda it: it["checked_at"])
         [view] = (await Page(a).value("apps"))["apps"]
     assert (found["apps"][0]["errors"], found["apps"][0]["exceptions"]) == (3, 3)
@@ -259,7 +267,7 @@ async def test_a_worker_without_a_report_has_its_pid(monkeypatch):
         raise remote_probe.NoResponseError("it does not answer")
 
     async with server("a") as a, workers(a.services.node, "w"):
-        await until(lambda: a.page._admin.app_names)
+        await until(lambda: a.page._admin.crashes.names)
         monkeypatch.setattr(remote_probe, "report_at", blocked)
         [view] = await app_view.apps(a.page._admin, {})
     assert [(it["status"], it["pid"]) for it in view["workers"]] == [("blocked", os.getpid())]
@@ -299,7 +307,7 @@ async def test_an_external_service_is_news_at_an_agent_without_peers():
         body = {"Node": "db", "Address": "127.0.0.9", "Service": {"Service": "sql"}}
         await ask(a.address, "catalog/register", body)
         tables = await Page(a).changes("services")
-    assert [each["kind"] for each in tables.get("news", {}).values()] == ["registered"]
+    assert "registered" in [each["kind"] for each in tables["news"].values()]
 
 
 @pytest.mark.slow
@@ -328,15 +336,15 @@ async def test_a_killed_client_takes_no_app_down_but_a_worker_with_its_name_does
     async with server("a", **QUICK) as a, node("stays", own := a.services.node, **QUICK):
         admin = a.page._admin
         async with node("x", own, **QUICK) as client, site().app.run(client, serve=False):
-            await until(lambda: admin.app_names)
+            await until(lambda: admin.crashes.names)
             bind = str(client.address)
             await client.close()
         await until(lambda: own.member("x").status == "failed")
-        assert (app_view.overview(admin, {}), await app_view.apps(admin, {})) == ([], [])
+        assert (await overview(admin), await app_view.apps(admin, {})) == ([], [])
         async with workers(own, "x", bind=bind, **QUICK):
             await until(lambda: served_digests(own.member("x")))
         await until(lambda: own.member("x").status == "failed")
-        assert [each["is_down"] for each in app_view.overview(admin, {})] == [True]
+        assert [each["is_down"] for each in await overview(admin)] == [True]
 
 
 @pytest.mark.slow
@@ -351,14 +359,14 @@ async def test_an_app_that_is_stopped_after_a_crash_is_not_down_until_it_crashes
             await until(lambda: own.member(name).status == "failed")
 
         await crash("first")
-        assert [each["is_down"] for each in app_view.overview(admin, {})] == [True]
+        assert [each["is_down"] for each in await overview(admin)] == [True]
         async with worker("stops", own, seats, **QUICK):
             await until(lambda: any(map(runs_app, own.alive())))
             await crash("second")
         await until(lambda: own.member("stops").status == "left")
-        assert (app_view.overview(admin, {}), await app_view.apps(admin, {})) == ([], [])
+        assert (await overview(admin), await app_view.apps(admin, {})) == ([], [])
         await crash("third")
-        assert [each["is_down"] for each in app_view.overview(admin, {})] == [True]
+        assert [each["is_down"] for each in await overview(admin)] == [True]
 
 
 @pytest.mark.slow
@@ -378,7 +386,7 @@ async def test_the_name_of_an_app_is_learned_without_asking_its_failed_workers(m
             return await can_report(member, *arguments)
 
         monkeypatch.setattr(remote_probe, "can_report", unless_gone)
-        a.page._admin.app_names.clear()
+        a.page._admin.crashes.names.clear()
         assert await app_view.learn_names(a.page._admin)
 
 
@@ -400,7 +408,7 @@ async def test_the_finding_of_an_app_hides_no_other_with_its_code():
         context.note_problem("user", "", "runs as another user")
         w.node._require_open().problems.note("handover", "entries/retired/count", "keeps rows")
         own._require_open().problems.note("user", "", "the agent runs as another user")
-        findings = (await app_view.checkup(a.page._admin))["findings"]
+        findings = (await app_view.checkup(a.page._admin))[0]["findings"]
     assert sorted((each["code"], each["level"]) for each in findings) == [
         ("handover", "OVER"),
         ("handover", "WARN"),
@@ -420,3 +428,11 @@ async def test_the_view_of_apps_begins_with_the_worst():
         ill.node._apps["site"].context.note_problem("overload", "count", "has a fault")
         views = await app_view.apps(a.page._admin, {})
     assert [each["name"] for each in views] == ["site", "seats"]
+
+
+def test_the_instance_of_a_replaced_worker_is_no_failure_of_its_service():
+    catalog = Catalog()
+    catalog.crash()
+    catalog.feed.set_replaced({"b"}, catalog.pool.catalog)
+    assert [*catalog.state.get("services", "web")["instances"]] == ["a/web0"]
+    assert catalog.headline()["kind"] == "well"

@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from tests.interop.engine.pool import SITE, WITHIN
+from tests.interop.lab.releases import site_of
 from tests.recorded import agents, library
-from tests.recorded.recordings import has, releases_with, unpack
+from tests.recorded.recordings import COMMITS, VERSIONS, has, releases_with, unpack
 
 KINDS = [(it, kind) for kind, data in agents.KINDS.items() for it in releases_with(data)]
 
@@ -66,6 +67,21 @@ async def test_markers_that_a_rollback_has_left_behind_fail_no_check():
             os.utime(path, (0, time.time() - 86400))
         async with agents.site_of_agents("0.13.0", "signed", Path(place), hosts=60) as site:
             await agents.check(await site.start("a"), "0.13.0")
+
+
+@pytest.mark.cell(2)
+async def test_an_app_stays_down_through_a_restart_and_a_rollback_of_its_only_witness():
+    last = VERSIONS[-1]
+    with tempfile.TemporaryDirectory() as place:
+        async with agents.site_of_agents(last, "plain", Path(place), hosts=90) as site:
+            await agents.lose_an_app(site, agent := await site.start("a"))
+            await agent.says("kv/kept", b"x")
+            await agent.stop()
+            await agent.start(site=site_of(COMMITS[last]))
+            assert (await agent.says("kv/kept?raw")).body == b"x"
+            assert not [line for line in agent.log if "ERROR" in line or "crashes" in line]
+            await agent.stop()
+            await agents.check_lost_app(await site.start("a"))
 
 
 @pytest.mark.cell(3)

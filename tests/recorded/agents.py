@@ -12,6 +12,8 @@ from tests.interop.engine.pool import PACKAGES, SITE, WITHIN
 from tests.interop.lab.agent import Agent
 from tests.recorded.recordings import has, host, records_of
 from tests.support.http_client import ask
+from tests.support.page_data import Page
+from tests.support.processes import worker_process
 from tests.support.waiting import until
 
 KINDS = {"plain": "agent", "raft": "raft", "signed": "intentions"}
@@ -127,6 +129,22 @@ async def override_the_denial(site):
     await agent.stop()
 
 
+async def lose_an_app(site, agent):
+    """No other member sees its only worker fail."""
+    pool = {"seeds": [f"{agent.address.host}:7946"], "key": KEYS["pool.key"]}
+    bind = f"{agent.address.host}:7950"
+    async with worker_process("shop", site._packages, name="w", bind=bind, **pool):
+        await Page(agent).value("verdict", such=lambda it: it["apps"] and it["apps"][0]["name"])
+    await check_lost_app(agent)
+
+
+async def check_lost_app(agent):
+    def is_down(verdict):
+        return [(it["name"], it["is_down"]) for it in verdict["apps"]] == [("shop", True)]
+
+    await Page(agent).value("verdict", such=is_down)
+
+
 async def write(site):
     if site.kind == "raft" and has(site.version, "keys before raft"):
         await delete_a_key_from_before_raft(site)
@@ -145,6 +163,8 @@ async def write(site):
     if has(version, "external nodes"):
         await agent.says("catalog/register", EXTERNAL)
     await register(agent, version)
+    if has(version, "crashes"):
+        await lose_an_app(site, agent)
     tags = [f"{name}={value}" for name, value in TAGS.items()]
     await site.command("tags", f"--rpc-addr={agent.address.host}:7373", *tags)
     if has(version, "archive"):
@@ -216,6 +236,8 @@ async def check(agent, version):
     assert checks.pop("_service_maintenance:resting")["Status"] == "critical"
     found = {id: (it["ServiceID"], it["Status"], it["Output"]) for id, it in checks.items()}
     assert found == checks_of(version), found
+    if has(version, "crashes"):
+        await check_lost_app(agent)
     if has(version, "tags file"):
         assert TAGS.items() <= (await agent.says("agent/self")).json["Member"]["Tags"].items()
     if has(version, "intentions"):

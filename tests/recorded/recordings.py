@@ -32,6 +32,7 @@ FIRST_RELEASE = {
     "keys before raft": "0.14.0",
     "ledger": "0.15.0",
     "name of an agent": "0.16.0",
+    "crashes": "0.16.0",
 }
 RECORDS = {"flag": b"on", "binär": bytes(range(256)), "empty": b"", "large": b"large" * 20_000}
 

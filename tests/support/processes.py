@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import importlib.util
 import json
 import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,7 @@ import pytest
 
 import gossip
 
-from . import thread_node
+from . import plain_worker, thread_node
 
 
 class Child:
@@ -93,3 +94,17 @@ def need(*modules: str) -> None:
     if os.environ.get("GOSSIP_REQUIRE_EXAMPLES", "0") not in ("", "0"):
         pytest.fail(problem, pytrace=False)
     pytest.skip(problem)
+
+
+@asynccontextmanager
+async def worker_process(
+    app: str, site: object = None, **settings: Any
+) -> AsyncIterator[tuple[subprocess.Popen[str], str]]:
+    """Yields a plain_worker.py that serves, and its name. site: the build of a release."""
+    command = sys.executable, "-P", plain_worker.__file__, app, json.dumps(settings)
+    environment = os.environ | {"PYTHONPATH": str(site or Path(gossip.__file__).parents[1])}
+    with running(*command, env=environment, stdin=subprocess.PIPE) as child:
+        assert child.stdout is not None
+        name = (await asyncio.to_thread(child.stdout.readline)).strip()
+        assert name, "the worker has not started"
+        yield child, name

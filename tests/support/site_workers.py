@@ -6,7 +6,10 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from types import SimpleNamespace
 
 import gossip
+from gossip._admin.app_summary import summarize
+from gossip._admin.roster import judge, learn
 from gossip._admin.workers import app_digest
+from gossip._serf.crash_log import CrashLog
 from gossip._serf.tags import CHANNELS, encode_tags
 
 from .catalog_nodes import node
@@ -16,6 +19,14 @@ def app_member(name, *apps, **fields):
     """A row of a member table. An app that is named twice is only called, as by a client."""
     meta = encode_tags({CHANNELS: "".join(map(app_digest, apps))})
     return gossip.Member(name, gossip.Address("127.0.0.1", 1), meta, **fields)
+
+
+async def summaries_of(answers, key=None):
+    """What `gossip app` makes of these answers of workers."""
+    log = CrashLog()
+    await learn(log, answers)
+    roster = await judge(log, [each.member for each in answers], answers)
+    return [*(await summarize(roster, log.names, key)).values()]
 
 
 def site():

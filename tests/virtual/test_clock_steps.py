@@ -87,7 +87,10 @@ async def test_a_step_is_followed_if_it_leads_to_the_pool_and_reported_if_not(
 async def test_a_step_of_the_whole_pool_reaches_doctor_but_fails_no_health_check(world):
     async def examine(node):
         report = decode_response(node._serf._report(encode_request(None)))
-        return [*await pool_problems(node), *app_problems([Worker(node.member(node.name), report)])]
+        return [
+            *await pool_problems(node),
+            *await app_problems([Worker(node.member(node.name), report)]),
+        ]
 
     hosts = await pool_with(world, [0, 0])
     for host in hosts:

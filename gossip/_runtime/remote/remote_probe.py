@@ -186,10 +186,11 @@ async def sends_tcp_packets(address: Address, keys: Sequence[bytes], label: str)
 
 
 async def report_at(
-    address: Address, keys: Sequence[bytes], label: str, seconds: float, key: str | None = None
+    address: Address, keys: Sequence[bytes], label: str, seconds: float, question: bytes = b""
 ) -> report_request.Report:
-    """Returns a node's report about itself, and about this key of its apps. Raises RequestError."""
-    question = report_request.encode_request(key)
+    """Returns a node's report about itself. question: from `encode_request`, if it has arguments.
+    Raises RequestError."""
+    question = question or report_request.encode_request()
     response = await _ask(address, keys, label, question, seconds)
     try:
         return report_request.decode_response(response)

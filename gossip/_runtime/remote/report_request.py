@@ -13,9 +13,10 @@ from dataclasses import astuple, dataclass, field, replace
 from typing import Any, TypeAlias, TypeVar
 
 from gossip._io.clock import monotonic
+from gossip._serf.crash_log import Crash, Outcome
 from gossip._version import version
 from gossip.evidence import Problem
-from gossip.members import Address, Member, Status
+from gossip.members import Address, Member, Status, encode_name
 
 T = TypeVar("T")
 
@@ -39,7 +40,6 @@ class AppReport:
     Attributes:
         phase: `starting`, `serving`, `stopping`, or `client` with `serve=False`.
         unconnected: the live members that run the app, but have no session with this one.
-        failed: the members that ran the app, and have failed last.
         declared: the metrics and the description of each declaration, by kind and name.
         store: the state of the store; empty without one.
         uptime: for how many seconds the node has run the app.
@@ -47,7 +47,6 @@ class AppReport:
 
     phase: str
     unconnected: list[str]
-    failed: list[Member]
     declared: dict[str, dict[str, Fields]]
     store: Fields
     uptime: float = 0.0
@@ -58,7 +57,8 @@ class Report:
     """What a node says about itself. `stats` is `Stats.as_dict()`. `clock` is its Unix time.
     `failed` lists the most recently failed members, each with the seconds since its failure.
     `synced` is whether the node has had the records of another machine.
-    `stopped` has the digests of the apps that it has seen stop after a worker had failed."""
+    `stopped` has the digests of the apps that it has seen stop after a worker had failed.
+    `crashes` is its crash log, or None if it keeps none; `app_names` has all that it knows."""
 
     host: str
     pid: int
@@ -70,19 +70,68 @@ class Report:
     failed: list[tuple[Member, float]] = field(default_factory=list)
     synced: bool = False
     stopped: frozenset[str] = frozenset()
+    crashes: list[Crash] | None = None
+    app_names: list[str] = field(default_factory=list)
 
 
-def encode_request(key: str | None) -> bytes:
-    return MARK + json.dumps({"key": key}).encode()
+def encode_request(
+    key: str | None = None, crashes: Iterable[Crash] = (), names: Iterable[str] = ()
+) -> bytes:
+    """key: one that the apps describe. The node first adds the crashes and the names of apps to its
+    log."""
+    return MARK + json.dumps({"key": key, **encode_crashes(crashes, names)}).encode()
 
 
-def requested_key(data: bytes) -> str | None:
+def decode_request(data: bytes) -> tuple[str | None, list[Crash], list[str]]:
     """Raises ValueError."""
     try:
-        key = _checked(json.loads(data.removeprefix(MARK)), dict).get("key")
-    except RecursionError as error:
+        request = _checked(json.loads(data.removeprefix(MARK)), dict)
+        key = request.get("key")
+        crashes, names = decode_crashes(request, monotonic())
+    except (TypeError, OverflowError, RecursionError) as error:
         raise ValueError(str(error)) from None
-    return None if key is None else _checked(key, str)
+    return None if key is None else _checked(key, str), crashes, names
+
+
+def encode_crashes(crashes: Iterable[Crash], names: Iterable[str]) -> Fields:
+    """The fields of a report, and of the agent's file. They have ages, as clocks differ."""
+    now = monotonic()
+    rows = [
+        (
+            *(it.app, it.name, str(it.address), it.incarnation, round(now - it.at, 3)),
+            None if it.began is None else round(now - it.began, 3),
+            *(it.has_ended, it.pid, int(it.outcome)),
+        )
+        for it in crashes
+    ]
+    return {"crashes": rows, "app_names": [*names]}
+
+
+def decode_crashes(fields: Fields, now: float) -> tuple[list[Crash], list[str]]:
+    """Returns the crashes, and the names of apps. now: when they were encoded."""
+
+    def time_of(age: object) -> float:
+        return now - min(abs(number(age) or 0.0), time.time())
+
+    crashes = [
+        Crash(
+            *(str(app), str(name), Address.parse(str(address)), int(incarnation), time_of(age)),
+            began=None if began is None else time_of(began),
+            has_ended=bool(has_ended),
+            pid=None if pid is None else int(pid),
+            outcome=Outcome(min(outcome, Outcome.SETTLED)),
+        )
+        for app, name, address, incarnation, age, began, has_ended, pid, outcome, *_ in fields.get(
+            "crashes", ()
+        )
+    ]
+    return crashes, [_name(each) for each in fields.get("app_names", ())]
+
+
+def _name(value: object) -> str:
+    """Raises ValueError for a text that has no digest."""
+    encode_name(text := _checked(value, str))
+    return text
 
 
 def encode_uptime(seconds: float) -> bytes:
@@ -139,7 +188,12 @@ def decode_response(data: bytes) -> Report:
         synced = _checked(report["synced"], bool)
         stopped = frozenset(map(str, report.get("stopped", ())))
         pid = int(report["pid"])
-        return Report(host, pid, release, problems, stats, apps, clock, failed, synced, stopped)
+        crashes, names = decode_crashes(report, monotonic())
+        return Report(
+            *(host, pid, release, problems, stats, apps, clock, failed, synced, stopped),
+            crashes=crashes if "crashes" in report else None,
+            app_names=names,
+        )
     except (TypeError, KeyError, OverflowError, RecursionError) as error:
         raise ValueError(repr(error)) from None
 
@@ -159,9 +213,8 @@ def _app(app: Fields, metrics: object) -> AppReport:
             for name, fields in _checked(names, dict).items():
                 declared.setdefault(kind, {}).setdefault(name, {}).update(_checked(fields, dict))
     unconnected = [*map(str, app["unconnected"])]
-    failed = [_failed(name, address, meta, {}) for name, address, meta, *_ in app["failed"]]
     store, uptime = _checked(app["store"], dict), number(app["uptime"]) or 0.0
-    return AppReport(str(app["phase"]), unconnected, failed, declared, store, uptime)
+    return AppReport(str(app["phase"]), unconnected, declared, store, uptime)
 
 
 def _failed(name: object, address: object, meta: str, tags: object) -> Member:

@@ -11,11 +11,15 @@ from secrets import token_hex
 from typing import Any
 
 import gossip
+from gossip import _internal
 from gossip._admin import app_view
+from gossip._admin.agent_pool import AgentPool
 from gossip._admin.connectivity import uptime_of
 from gossip._admin.context import AdminContext
+from gossip._admin.roster import ask_witnesses, judge
 from gossip._io.cleanup_steps import close_all
 from gossip._io.randomness import rng
+from gossip._io.slices import Pace, Sliced
 from gossip._io.tasks import cancel_and_wait, spawn
 from gossip._util.jsonable import to_jsonable
 from gossip.catalog import ANYTHING
@@ -56,18 +60,23 @@ class UIData:
         self._has_synced = False
         self._younger: set[str] = set()  # members that have started after this agent
         self._has_met_older = False
+        self._shown_version = 0  # of the crash log
+        self._shown_crashes: set[tuple[str, int]] = set()
         self._is_in_doubt = asyncio.Event()
         self._members_changed = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
-        self.feed = UIFeed(self._state, self._is_news)
+        self.feed = UIFeed(
+            self._state, self._is_news, self._predates_start, to_jsonable(admin.node.name)
+        )
 
     def start(self) -> None:
+        self.feed.add_start(self._started)
         self._has_synced = self._has_pool()
         follow = (
             self._follow_members(),
             self._follow_services(),
             self._await_first_sync(),
-            self._learn_app_names(),
+            self._learn_of_apps(),
         )
         self._tasks = [spawn(each) for each in follow]
 
@@ -105,19 +114,40 @@ class UIData:
         if is_new and doctor.task:
             await asyncio.wait([doctor.task], timeout=QUICK_SECONDS / 2)
         checked, agent = doctor.result.get("value", {}), self._agent()
-        refused = self._readings.ask("refused", "")[0].result if agent["isolated"] else {}
+        reached = self._readings.ask("reached", "")[0].result if agent["isolated"] else {}
+        checked_at, answers = doctor.at if checked else None, doctor.memory.get("answers", ())
+        roster = await judge(self._admin.crashes, self._admin.node.members(), answers)
+        apps = await app_view.overview(self._admin, roster, checked.get("apps", {}))
+        booted = time.time() - time.monotonic()
+        self._show_earlier_crashes(booted)
         known = Known(
             agent,
             members=self._state.rows("members"),
             services=self._state.rows("services"),
             nodes=self._state.rows("nodes"),
-            apps=app_view.overview(self._admin, checked.get("apps", {})),
+            apps=apps,
+            lost={to_jsonable(name): round(it.at + booted) for name, it in roster.lost.items()},
             findings=checked.get("findings", []),
-            checked_at=doctor.at if checked else None,
+            checked_at=checked_at,
             error=doctor.result.get("error", ""),
-            refused=refused.get("value"),
+            reached=reached.get("value"),
         )
+        self.feed.set_replaced({*map(to_jsonable, roster.replaced)}, self._admin.catalog.look())
         return verdict(known)
+
+    def _show_earlier_crashes(self, booted: float) -> None:
+        """Gives the feed the crashes that this agent has only heard of, with their true times."""
+        log = self._admin.crashes
+        if log.version != self._shown_version:
+            self._shown_version = log.version
+            for each in sorted(log.latest(), key=lambda crash: crash.at):
+                key = each.name, each.incarnation
+                if each.at < self._began and key not in self._shown_crashes:
+                    self._shown_crashes.add(key)
+                    self.feed.add_earlier_failure(each.name, each.at + booted)
+
+    def _predates_start(self, node: str, key: str) -> bool:
+        return _internal.serf(self._admin.node).predates_start(node, key)
 
     def _agent(self) -> dict[str, Any]:
         node = self._admin.node
@@ -135,9 +165,12 @@ class UIData:
         }
 
     async def _follow_members(self) -> None:
+        pace = Pace()
         async for event in self._admin.node.events(*FEED_EVENTS, InternalUpdate):
             now = time.time()
-            self.feed.apply_event(event, now, now - time.monotonic())
+            for _ in self.feed.event_steps(event, now, now - time.monotonic()):
+                if pace.is_over():
+                    await pace.next_turn()
             self._members_changed.set()
 
     def _has_pool(self) -> bool:
@@ -174,19 +207,22 @@ class UIData:
         run before, the first answer mostly decides."""
         node = self._admin.node
         while True:
-            others = {to_jsonable(it.name): it for it in node.alive() if it.name != node.name}
+            others = {to_jsonable(it.name): it async for it in Sliced(node.alive())}
+            others.pop(to_jsonable(node.name), None)
             self._younger.intersection_update(others)
             unknown = [*others.keys() - self._younger]
             if not unknown:
                 return True
             for name in unknown:
-                if await uptime_of(node, others[name]) > time.monotonic() - self._began:
+                if await uptime_of(self._admin, others[name]) > time.monotonic() - self._began:
                     return False
                 self._younger.add(name)
 
-    async def _learn_app_names(self) -> None:
-        """Runs without a page, too: once all workers of an app have failed, none can name it."""
+    async def _learn_of_apps(self) -> None:
+        """Runs without a page, too. Once all workers of an app have failed, none can name it. And
+        the members that have seen an earlier crash may be gone after the next deploy."""
         pause: float | None = None
+        told: int | None = None  # how many names the witnesses have got
         with suppress(gossip.ClosedError):
             while True:
                 with suppress(TimeoutError):
@@ -195,6 +231,10 @@ class UIData:
                 await asyncio.sleep(rng.random() * len(self.feed.names) / NAMES_PER_SECOND)
                 self._members_changed.clear()
                 is_complete = await app_view.learn_names(self._admin)
+                names = len(self._admin.crashes.names)
+                if names != told and len(alive := self._admin.node.alive()) > 1:
+                    told = names
+                    await ask_witnesses(AgentPool(self._admin), alive)
                 pause = None if is_complete else min(2 * (pause or 0.25), NAMES_PAUSE_MAX)
 
     async def _follow_services(self) -> None:
@@ -202,6 +242,7 @@ class UIData:
         while True:
             catalog = services.look()
             index = catalog.index_of(ANYTHING)
-            self.feed.apply_catalog(catalog, time.time())
+            async for _ in Sliced(self.feed.catalog_steps(catalog, time.time())):
+                pass
             await asyncio.sleep(CATALOG_INTERVAL)
             await services.changed(ANYTHING, index)

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from collections import Counter, deque
-from collections.abc import Callable, Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
 from typing import Any
 
 import gossip
-from gossip._admin.check_problems import level_of, node_checks
+from gossip._admin.check_problems import node_checks
 from gossip._admin.reports import status_of
 from gossip._util.jsonable import to_jsonable
-from gossip._util.problem_codes import FAIL, NOTE, WARN
-from gossip.catalog import Catalog, Check, Health, Instance
-from gossip.catalog.records import worst
+from gossip.catalog import Catalog, Instance
+from gossip.catalog.records import CHECK, SERVICE
 from gossip.consul import read_event
 from gossip.members import Member, Status
+from gossip.servers.http import ui_rows
 from gossip.servers.http.ui_state import Row, UIState
 
 ITEMS_MAX = 200
@@ -28,11 +28,13 @@ MERGE_GAP, MERGE_SPAN = 5.0, 60.0
 maximum time between two such events, and `MERGE_SPAN` the maximum time that one item covers, both
 in seconds."""
 
-STATUSES = {FAIL: "critical", WARN: "warning", NOTE: "maintenance", None: "passing"}
-"""The status of a check, an instance, a service or a node, by its level. The worst is first."""
+_GONE = "failed", "replaced", "leaving", "left"
 
 NODES_MAX = 5
 TEXT_MAX = 300
+
+LEFT_OVER_SECONDS = 60.0
+"""For how long a record from before its member's restart is expected to go."""
 
 FEED_EVENTS: tuple[type[Any], ...] = (
     *(gossip.MemberJoined, gossip.MemberUpdated, gossip.MemberSuspected, gossip.MemberRefuted),
@@ -48,11 +50,25 @@ class UIFeed:
     """
 
     def __init__(
-        self, state: UIState, is_news: Callable[[str], bool | None] = lambda _: True
+        self,
+        state: UIState,
+        is_news: Callable[[str], bool | None] = lambda _: True,
+        predates_start: Callable[[str, str], bool] = lambda *_: False,
+        agent: str = "",
     ) -> None:
-        """is_news: whether a join or a registration on the node of this name has just happened;
-        None if `decide` will say."""
+        """
+        Args:
+            is_news: whether what the node of this name brings has just happened; None if `decide`
+                will say.
+            predates_start: whether the record of a node and a key is older than this agent.
+            agent: the name of this node.
+        """
         self._is_news = is_news
+        self._predates_start = predates_start
+        self._agent = agent
+        self._undated: dict[str, float] = {}  # `Member.since`, where it only says when we learned
+        self._left_over: dict[tuple[str, str], float] = {}  # until when, by node and key
+        self._replaced: Set[str] = frozenset()
         self._undecided: deque[Callable[[], None]] = deque(maxlen=ITEMS_MAX)
         self.names: set[str] = set()  # member names, unescaped
         self._state = state
@@ -66,12 +82,26 @@ class UIFeed:
 
     def apply_event(self, event: object, now: float, started: float) -> None:
         """Applies an event. started: the Unix time at which the monotonic clock was 0."""
+        deque(self.event_steps(event, now, started), maxlen=0)
+
+    def event_steps(self, event: object, now: float, started: float) -> Iterator[None]:
+        """Like `apply_event`, but yields after each member."""
+        if not isinstance(event, gossip.MembersSnapshot):
+            self._apply_change(event, now, started)
+            yield
+            return
+        for name in self.names - {member.name for member in event.members}:
+            self._remove_member(name)
+            yield
+        is_first = not self.names
+        for member in event.members:
+            if is_first and member.status is not Status.FAILED:
+                self._undated[member.name] = member.since
+            self._update_member(member, started)
+            yield
+
+    def _apply_change(self, event: object, now: float, started: float) -> None:
         match event:
-            case gossip.MembersSnapshot(members):
-                for name in self.names - {member.name for member in members}:
-                    self._remove_member(name)
-                for member in members:
-                    self._update_member(member, started)
             case gossip.MemberReaped(member):
                 self._remove_member(member.name)
             case gossip.MemberFailed(member):
@@ -83,8 +113,9 @@ class UIFeed:
                 self._update_member(member, started, why)
                 self._add(now, kind, node=member.name, why=why)
             case gossip.MemberJoined(member):
+                if not self._add_if_news(now, "joined", "", member.name):
+                    self._undated[member.name] = member.since
                 self._update_member(member, started)
-                self._add_if_news(now, "joined", "", member.name)
             case gossip.MemberLeft(member):
                 self._update_member(member, started)
                 self._add(now, "left", node=member.name)
@@ -106,70 +137,129 @@ class UIFeed:
             case gossip.UserEvent():
                 fired = read_event(event) or event
                 text = to_jsonable(fired.payload)
-                text = text[:TEXT_MAX] if isinstance(text, str) else ""
+                text = text if isinstance(text, str) else ""
+                text = text if len(text) <= TEXT_MAX else f"{text[:TEXT_MAX]}…"
                 self._add(now, "event", to_jsonable(fired.name), text=text)
 
     def _remove_member(self, name: str) -> None:
         self.names.discard(name)
+        self._undated.pop(name, None)
         self._state.put("members", to_jsonable(name), None)
 
     def _update_member(self, member: Member, started: float, why: Row | None = None) -> None:
         """Updates a member's row. why: the details of its failure."""
         previous = self._state.get("members", to_jsonable(member.name)) or {"why": None}
         has_failed = member.status is Status.FAILED
+        is_replaced = has_failed and why is None and previous.get("status") == "replaced"
+        is_dated = member.since and member.since != self._undated.get(member.name)
         row = {
-            "status": status_of(member),
+            "status": "replaced" if is_replaced else status_of(member),
             "address": str(member.address),
             "tags": to_jsonable(member.tags),
-            "since": round(member.since + started) if member.since else None,
+            "since": round(member.since + started) if is_dated else None,
             "why": (why or previous["why"]) if has_failed else None,
         }
         self.names.add(member.name)
         self._state.put("members", to_jsonable(member.name), row)
 
+    def set_replaced(self, names: Set[str], catalog: Catalog) -> None:
+        """Marks the failed members whose crashes are history, and drops their instances."""
+        members = self._state.rows("members")
+        names = {it for it in names if members.get(it, {}).get("status") in ("failed", "replaced")}
+        for name in names | self._replaced:
+            if (row := members.get(name)) and row["status"] in ("failed", "replaced"):
+                status = "replaced" if name in names else "failed"
+                self._state.put("members", name, row | {"status": status})
+        changed, self._replaced = names ^ self._replaced, names
+        hosts = filter(None, map(catalog.host, changed))
+        for service in {each.name.lower() for host in hosts for each in catalog.on(host)}:
+            self._update_service(service, self._find(catalog, service), None)
+
     # Services.
 
     def apply_catalog(self, catalog: Catalog, now: float) -> None:
         """Applies the catalog's changes since the last call."""
-        self._update_nodes(catalog, now)
-        before, self._indexes = self._indexes, catalog.indexes("service")
-        if before is None:  # the initial state produces no feed items
-            for name in self._indexes:
-                found = {_instance_key(each): each for each in catalog.find(name)}
-                self._put(
-                    name, found, {key: _to_json(each, None, now) for key, each in found.items()}
-                )
-            return
-        for name in before.keys() - self._indexes.keys():
-            self._update_service(name, {}, now)
-        for name, _ in self._indexes.items() - before.items():
-            self._update_service(
-                name, {_instance_key(each): each for each in catalog.find(name)}, now
-            )
+        deque(self.catalog_steps(catalog, now), maxlen=0)
 
-    def _update_nodes(self, catalog: Catalog, now: float) -> None:
-        """Only an external node, and a node whose own checks do not pass, has a row."""
-        before, self._node_indexes = self._node_indexes, catalog.indexes("node")
-        for name in {name for name, _ in self._node_indexes.items() ^ before.items()}:
-            row, previous = None, self._state.get("nodes", to_jsonable(name))
-            if (host := catalog.host(name)) is not None:
-                own = node_checks(catalog, host)
-                problems = _problems(own, previous, now)
-                was_in_maintenance = _maintenance(previous["problems"] if previous else [])
-                check = _maintenance(problems)
-                if check and not was_in_maintenance and before:
-                    self._add_if_news(now, "maintenance", "", host.name, text=check["notes"])
-                external = None if host.port else host.address
-                if problems or external:
-                    row = {
-                        "name": to_jsonable(host.name),
-                        "external": external,
-                        "status": _status(own),
-                        "problems": problems,
-                    }
-            self._state.put("nodes", to_jsonable(name), row)
+    def catalog_steps(self, catalog: Catalog, now: float) -> Iterator[None]:
+        """Like `apply_catalog`, but yields after each node and service."""
+        at = None if self._indexes is None else now  # the initial state can be of any age
+        self._left_over = {key: end for key, end in self._left_over.items() if end > now}
+        nodes, self._node_indexes = self._node_indexes, catalog.indexes("node")
+        before, self._indexes = self._indexes or {}, catalog.indexes("service")
+        for name in {name for name, _ in self._node_indexes.items() ^ nodes.items()}:
+            self._update_node(catalog, name, at)
+            yield
+        for name in {name for name, _ in self._indexes.items() ^ before.items()}:
+            self._update_service(name, self._find(catalog, name), at)
+            yield
 
-    def _update_service(self, name: str, found: Mapping[str, Instance], now: float) -> None:
+    def _find(self, catalog: Catalog, name: str) -> dict[str, Instance]:
+        return {
+            ui_rows.instance_key(each): each
+            for each in catalog.find(name)
+            if not (each.host.failed and to_jsonable(each.node) in self._replaced)
+        }
+
+    def _is_old(self, now: float, node: str, key: str) -> bool:
+        """Whether a record is older than this agent. If it comes with a member that has just
+        joined, that member's earlier process has left it, and its end is no event either."""
+        is_old, shown = self._predates_start(node, key), to_jsonable(node)
+        if is_old and self._is_news(shown):
+            self._left_over[shown, key] = now + LEFT_OVER_SECONDS
+        return is_old
+
+    def _update_node(self, catalog: Catalog, name: str, now: float | None) -> None:
+        """Only an external node, and a node whose own checks do not pass, has a row.
+
+        now: None if the change may be of any age.
+        """
+        row, previous = None, self._state.get("nodes", to_jsonable(name))
+        if (host := catalog.host(name)) is not None:
+            own, shown = node_checks(catalog, host), to_jsonable(host.name)
+            before = previous["problems"] if previous else []
+            problems = ui_rows.problems(own, previous, now, shown == self._agent)
+            if now is not None:
+                self._add_node_news(now, host.name, before, problems)
+            external = None if host.port else host.address
+            if problems or external:
+                row = {
+                    "name": shown,
+                    "external": external,
+                    "status": ui_rows.status_of(own),
+                    "problems": problems,
+                }
+        self._state.put("nodes", to_jsonable(name), row)
+
+    def _add_node_news(
+        self, now: float, member: str, before: Sequence[Row], after: Sequence[Row]
+    ) -> None:
+        """One item for each of a node's own checks whose status has changed. Removes the time from
+        those in `after` that may have failed for long."""
+        node = to_jsonable(member)
+        statuses = {each["id"]: each["status"] for each in before}
+        for each in after:
+            status = statuses.pop(each["id"], None)
+            if status == each["status"]:
+                continue
+            if status is None and self._is_old(now, member, CHECK + each["id"]):
+                each["at"] = None
+                continue
+            if status is None and not self._is_news(node):
+                each["at"] = None
+            if each["type"] == "maintenance":
+                self._add_if_news(now, "maintenance", "", node, text=each["notes"])
+            else:
+                kind = f"check-{each['status']}"
+                self._add_if_news(now, kind, each["name"], node, text=each["output"])
+        for each in before:
+            if each["id"] in statuses and (node, CHECK + each["id"]) not in self._left_over:
+                is_planned = each["type"] == "maintenance"
+                kind, name = ("maintained", "") if is_planned else ("check-passing", each["name"])
+                self._add(now, kind, name, node)
+
+    def _update_service(self, name: str, found: Mapping[str, Instance], now: float | None) -> None:
+        """now: None if the change may be of any age."""
         row = self._state.get("services", name) or {"instances": {}}
         before, after = row["instances"], {}
         instances = self._instances.get(name, {})
@@ -177,25 +267,39 @@ class UIFeed:
             previous = before.get(key)
             if instances.get(key) == instance:  # the common case: this instance is unchanged
                 after[key] = previous
-                continue
-            after[key] = current = _to_json(instance, previous, now)
-            if previous is not None:
+            elif previous is None:
+                after[key] = self._new_instance(instance, now)
+            else:
+                after[key] = current = self._to_json(instance, previous, now)
                 is_same = previous["status"] == current["status"]
-                current["since"] = previous["since"] if is_same else round(now)
-                if previous["own"] != current["own"]:  # a node failure has its own item
+                current["since"] = previous["since"] if is_same else now and round(now)
+                if (
+                    now is not None and previous["own"] != current["own"]
+                ):  # a node failure has its own item
                     self._add_check_result(now, current)
-            elif self._add_if_news(now, "registered", current["name"], current["node"]):
-                current["since"] = round(now)
-        for key in before.keys() - after.keys():
-            gone = before[key]
+        for gone in (before[key] for key in before.keys() - after.keys()):
             member = self._state.get("members", gone["node"])
-            if member is not None and member["status"] not in ("failed", "leaving", "left"):
+            is_up = member is not None and member["status"] not in _GONE
+            is_old = (gone["node"], SERVICE + gone["id"]) in self._left_over
+            if now is not None and is_up and not is_old:
                 self._add(now, "deregistered", gone["name"], node=gone["node"])
         self._put(name, found, after)
 
+    def _new_instance(self, instance: Instance, now: float | None) -> Row:
+        if (
+            now is None
+            or self._is_old(now, instance.node, SERVICE + instance.id)
+            or not self._add_if_news(now, "registered", instance.name, instance.node)
+        ):
+            return self._to_json(instance, None, None)
+        return self._to_json(instance, None, now) | {"since": round(now)}
+
+    def _to_json(self, instance: Instance, previous: Row | None, now: float | None) -> Row:
+        return ui_rows.instance(instance, previous, now, to_jsonable(instance.node) == self._agent)
+
     def _add_check_result(self, now: float, instance: Row) -> None:
         kind, checks = instance["own"], instance["problems"]
-        if check := _maintenance(checks):
+        if check := ui_rows.maintenance(checks):
             kind, checks = "maintenance", [check]
         text = "".join(each["output"] or each["notes"] for each in checks[:1])
         self._add(now, kind, instance["name"], node=instance["node"], text=text)
@@ -205,9 +309,16 @@ class UIFeed:
             self._instances[name] = found
         else:
             self._instances.pop(name, None)
-        self._state.put("services", name, _service(rows) if rows else None)
+        self._state.put("services", name, ui_rows.service(rows) if rows else None)
 
     # The activity feed.
+
+    def add_start(self, now: float) -> None:
+        self._add(now, "started")
+
+    def add_earlier_failure(self, name: str, at: float) -> None:
+        """For one from before this agent's start."""
+        self._add(at, "failed-earlier", node=name)
 
     def _add_if_news(self, now: float, kind: str, name: str, node: str, **more: Any) -> bool:
         add = partial(self._add, now, kind, name, node, **more)
@@ -250,7 +361,7 @@ class UIFeed:
         for item in reversed(self._recent):
             if subject in item.subjects:
                 break
-            if item.group == group and now <= item.last + MERGE_GAP:
+            if item.group == group and abs(now - item.last) <= MERGE_GAP:
                 return item
         return None
 
@@ -282,87 +393,3 @@ class _Item:
             "nodes": [*islice(self.nodes, NODES_MAX)],
             "count": len(self.nodes),
         }
-
-
-def _instance_key(instance: Instance) -> str:
-    return f"{to_jsonable(instance.node)}/{instance.id}"
-
-
-def _service(instances: Mapping[str, Row]) -> Row:
-    """A service has the status of its worst instance. Those that only warn are `up`.
-
-    The worst instances come first. The page sorts services by `rank`: by the share of instances
-    that are up, so 1 of 3 precedes 29 of 30; then by status. Maintenance alone is no loss.
-    """
-    order = [*STATUSES.values()]
-    statuses = Counter(each["status"] for each in instances.values())
-    status = min(statuses, key=order.index)
-    up = statuses["passing"] + statuses["warning"]
-    rows = sorted(instances.items(), key=lambda it: (order.index(it[1]["status"]), it[0]))
-    return {
-        "name": next(iter(instances.values()))["name"],
-        "status": status,
-        "up": up,
-        "rank": [1 if status == "maintenance" else up / len(instances), order.index(status)],
-        "instances": dict(rows),
-    }
-
-
-def _status(checks: Sequence[Check]) -> str:
-    return STATUSES[level_of(checks)]
-
-
-def _cut_off(instance: Instance) -> str | None:
-    """The state of its member, if that is why it is down. The checks of a failed member are old."""
-    if instance.host.failed:
-        return "failed"
-    if level_of(instance.checks[: len(instance.host.own_checks)]) is None:
-        return None
-    return "silent" if instance.host.silent else "unstable"
-
-
-def _maintenance(problems: Sequence[Row]) -> Row | None:
-    return next((each for each in problems if each["type"] == "maintenance"), None)
-
-
-def _to_json(instance: Instance, previous: Row | None, now: float) -> Row:
-    """Returns an instance's row. `own` is its status ignoring a failure of its node."""
-    own = instance.checks[len(instance.host.own_checks) :]
-    return {
-        "name": instance.name,
-        "node": to_jsonable(instance.node),
-        "id": instance.id,
-        "address": str(gossip.Address(instance.address, instance.port)),
-        "tags": list(instance.tags),
-        "status": _status(instance.checks),
-        "own": str(worst(own)),
-        "cut_off": _cut_off(instance),
-        "since": None,
-        "problems": _problems(own, previous, now),
-    }
-
-
-def _problems(checks: Sequence[Check], previous: Row | None, now: float) -> list[Row]:
-    """The checks that do not pass, the critical ones first. By default, all checks of a service
-    have the same name, so their IDs tell them apart.
-
-    `at` is when an output has arrived: one that keeps changing is replicated less and less often.
-    """
-    arrived = (
-        {(it["id"], it["output"]): it["at"] for it in previous["problems"]} if previous else {}
-    )
-    names = Counter(each.name for each in checks)
-    problems = [each for each in checks if each.status is not Health.PASSING]
-    problems.sort(key=lambda each: (each.status is not Health.CRITICAL, each.type == "maintenance"))
-    return [
-        {
-            "name": each.name if names[each.name] == 1 else f"{each.name} ({each.id})",
-            "id": each.id,
-            "at": arrived.get((each.id, each.output), round(now)),
-            "type": each.type,
-            "status": _status([each]),
-            "output": each.output,
-            "notes": each.notes if each.type == "maintenance" else "",
-        }
-        for each in problems
-    ]

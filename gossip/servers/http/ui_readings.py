@@ -57,6 +57,7 @@ class Reading:
         return {
             "version": self.version,
             "at": self.at,
+            "took": round(self.took, 1),
             **({} if known == self.version else self.result),
         }
 

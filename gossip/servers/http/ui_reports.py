@@ -12,19 +12,18 @@ from gossip._admin import app_view, commands
 from gossip._admin.connect.call_diagnosis import format_intention
 from gossip._admin.why import ALIVE
 from gossip._io.randomness import rng
+from gossip._io.slices import Sliced
 from gossip._io.tcp_probe import probe_tcp
 from gossip._util.jsonable import to_jsonable
 from gossip.servers.http.ui_readings import Reading, Report
-
-DISTANCE_BATCH = 100
-"""Number of round-trip times computed before yielding to the event loop."""
 
 DOCTOR_SECONDS, LARGE_DOCTOR_SECONDS, SMALL_POOL = 10.0, 60.0, 16
 """The doctor probes many members. So with more than `SMALL_POOL` live members, it runs only every
 `LARGE_DOCTOR_SECONDS`, unless they have changed."""
 
 LOSS_SECONDS = 2.0
-"""A small pool is examined again after this time if a member is lost, or a failed one is back."""
+"""A small pool is examined again after this time if a member is lost, a failed one is back, or a
+worker may have replaced one."""
 
 APPS_SECONDS, WORKERS_PER_SECOND = 2.0, 50
 """The workers are asked every `APPS_SECONDS`, or less often if there are too many for that rate."""
@@ -40,41 +39,47 @@ def _every(seconds: float) -> Callable[[Reading], float]:
 async def _distances(reading: Reading) -> dict[str, float]:
     """The round-trip times that probes have measured, in milliseconds."""
     node, found = reading.admin.node, {}
-    for number, member in enumerate(node.alive()):
+    async for member in Sliced(node.alive()):
         distance = _internal.serf(node).measured_rtt(member.name)
         if distance is not None:
             found[to_jsonable(member.name)] = round(1000 * distance, 2)
-        if number % DISTANCE_BATCH == 0:
-            await asyncio.sleep(0)
     return found
 
 
-def _live_names(reading: Reading) -> set[str]:
-    return {member.name for member in reading.admin.node.alive()}
+def _live(reading: Reading) -> dict[str, int]:
+    """A worker gets a new incarnation when it starts an app."""
+    return {member.name: member.incarnation for member in reading.admin.node.alive()}
 
 
 async def _doctor(reading: Reading) -> Any:
-    members = reading.admin.node.members()
-    reading.memory["members"] = _live_names(reading)
-    reading.memory["failed"] = {each.name for each in members if each.status == "failed"}
-    return await app_view.checkup(reading.admin)
+    members, memory = reading.admin.node.members(), reading.memory
+    memory["members"] = _live(reading)
+    memory["failed"] = {each.name for each in members if each.status == "failed"}
+    result, memory["answers"] = await app_view.checkup(reading.admin)
+    reports = (each.report for each in memory["answers"] if each.report)
+    memory["starts"] = any(app.phase == "starting" for it in reports for app in it.apps.values())
+    return result
 
 
 def _doctor_pause(reading: Reading) -> float:
-    before = reading.memory.get("members", ())
-    live = _live_names(reading)
+    memory, live, log = reading.memory, _live(reading), reading.admin.crashes
+    before = memory.get("members", {})
+    may_replace = (live != before or memory.get("starts")) and any(map(log.has_open, log.apps()))
     if len(before) > SMALL_POOL:
-        return LARGE_DOCTOR_SECONDS if before == live else DOCTOR_SECONDS
-    is_steady = live.issuperset(before) and live.isdisjoint(reading.memory.get("failed", ()))
-    return DOCTOR_SECONDS if is_steady else min(DOCTOR_SECONDS, LOSS_SECONDS)
+        is_steady = before.keys() == live.keys() and not may_replace
+        return LARGE_DOCTOR_SECONDS if is_steady else DOCTOR_SECONDS
+    is_steady = live.keys() >= before.keys() and live.keys().isdisjoint(memory.get("failed", ()))
+    return DOCTOR_SECONDS if is_steady and not may_replace else min(DOCTOR_SECONDS, LOSS_SECONDS)
 
 
-async def _refused(reading: Reading) -> bool:
-    """Whether the machines of the other members answer that nothing listens at their ports."""
+async def _reached(reading: Reading) -> bool:
+    """Whether the machines of the other members answer: they refuse a connection if a process has
+    ended, and accept it if one hangs."""
     node = reading.admin.node
     others = [each for each in node.members() if each.status != "left" and each.name != node.name]
     probed = rng.sample(others, min(len(others), PROBED_MAX))
-    return {*await asyncio.gather(*(probe_tcp(each.address) for each in probed))} == {"refused"}
+    results = {*await asyncio.gather(*(probe_tcp(each.address) for each in probed))}
+    return bool(results) and results <= {"refused", "connected"}
 
 
 def _unescaped(shown: str, names: Iterable[str]) -> str:
@@ -116,7 +121,8 @@ async def _value(reading: Reading) -> str | None:
 
 async def _apps(reading: Reading) -> Any:
     at = time.time()
-    return {"at": at, "apps": await app_view.apps(reading.admin, reading.memory)}
+    apps = await app_view.apps(reading.admin, reading.memory)
+    return {"at": at, "apps": apps, "has_met_apps": bool(reading.admin.crashes.names)}
 
 
 def _apps_pause(reading: Reading) -> float:
@@ -131,7 +137,7 @@ REPORTS = {
     # However many keys there are, listing them takes at most a tenth of the agent's time.
     "keys": Report(_keys, lambda it: max(0.5, 10 * it.took)),
     "member-apps": Report(lambda it: app_view.by_member(it.admin), _every(1.5)),
-    "refused": Report(_refused, _every(5.0)),
+    "reached": Report(_reached, _every(5.0)),
     "value": Report(_value, _every(0.5)),
     "why": Report(_why, _every(DOCTOR_SECONDS)),
 }

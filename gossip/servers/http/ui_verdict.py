@@ -7,16 +7,18 @@ wrong now comes before what went wrong earlier. The page's scripts only word the
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from gossip._admin.reports import is_quiet
 from gossip._util.problem_codes import FAIL, NOTE, WARN
-from gossip.servers.http.ui_feed import STATUSES
+from gossip.servers.http.ui_rows import STATUSES
 from gossip.servers.http.ui_state import Row
 
 NEWS_SECONDS = 60.0
 """For how long the failure of a member comes before warnings, unless a service is down."""
+
+FAILED_LISTED_MAX = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,10 +29,12 @@ class Known:
         agent: its own state.
         members, services, nodes: the tables of `UIFeed`.
         apps: the result of `app_view.overview`.
+        lost: the time of the failure of each worker that an app has lost. The table of members may
+            lack it, or have another process under its name.
         findings: those of the doctor, apart from the state of members and checks.
         checked_at: when the doctor began its last look; None before its first result.
         error: why the doctor has no result.
-        refused: whether the machines of the other members refuse the connections of an isolated
+        reached: whether the machines of the other members answer the connections of an isolated
             agent, which shows that the network works; None if that is unknown.
     """
 
@@ -42,7 +46,8 @@ class Known:
     findings: Sequence[Row] = ()
     checked_at: float | None = None
     error: str = ""
-    refused: bool | None = None
+    reached: bool | None = None
+    lost: Mapping[str, float] = field(default_factory=dict)
 
 
 def verdict(known: Known) -> Row:
@@ -51,25 +56,28 @@ def verdict(known: Known) -> Row:
 
     A headline has a `kind`, and the facts that the page needs to word it.
     """
-    concerns = [*_concerns(known)]
+    failed = _failed(known)
+    concerns = [*_concerns(known, failed)]
     levels = {each["level"] for each in concerns}
     return {
         "level": next((each for each in (FAIL, WARN) if each in levels), None),
         "headline": concerns[0] if concerns else _all_clear(known),
         "apps": known.apps,
+        "failed": failed[:FAILED_LISTED_MAX],
+        "failed_count": len(failed),
         "findings": known.findings,
         "checked_at": known.checked_at,
         "error": known.error,
     }
 
 
-def _concerns(known: Known) -> Iterator[Row]:
+def _concerns(known: Known, failed: Sequence[Row]) -> Iterator[Row]:
     """Yields what is wrong, the most urgent first."""
-    failure = _failure(known)
+    failure = _failure(known, failed)
     yield from _of_agent(known)
     if down := [each for each in known.apps if each["is_down"]]:
         names = [each["name"] for each in down]
-        yield _concern("apps-down", FAIL, names=names, text=down[0]["fault"])
+        yield _concern("apps-down", FAIL, names=names, text=down[0]["fault"] or down[0]["advice"])
     if failure and failure["down"]:
         yield failure
     yield from _of_services(known, FAIL)
@@ -87,7 +95,7 @@ def _concerns(known: Known) -> Iterator[Row]:
     if failure:
         yield failure
     if known.agent["isolated"]:
-        yield _concern("refused", FAIL)
+        yield _concern("reached", FAIL)
     yield from _of_nodes(known, NOTE)
     yield from _of_service_maintenance(known)
 
@@ -101,17 +109,24 @@ def _of_agent(known: Known) -> Iterator[Row]:
         yield _concern("starting", None)
     elif known.agent["not_synced"]:
         yield _concern("not-synced", FAIL)
-    elif known.agent["isolated"] and not known.refused:
-        yield _concern("isolated", FAIL, is_probed=known.refused is not None)
+    elif known.agent["isolated"] and not known.reached:
+        yield _concern("isolated", FAIL, is_probed=known.reached is not None)
 
 
-def _failure(known: Known) -> Row | None:
-    """The failed members, the latest first, and what they have affected."""
-    failed = [(name, row) for name, row in known.members.items() if row["status"] == "failed"]
+def _failed(known: Known) -> list[Row]:
+    """The failed members and the lost workers, the latest first."""
+    rows = {name: {"name": name, "since": at, "why": None} for name, at in known.lost.items()}
+    for name, row in known.members.items():
+        if row["status"] == "failed":
+            rows[name] = {"name": name, "since": row["since"], "why": row["why"]}
+    return sorted(rows.values(), key=lambda each: each["since"] or 0, reverse=True)
+
+
+def _failure(known: Known, failed: Sequence[Row]) -> Row | None:
+    """The failed members, and what they have affected."""
     if not failed:
         return None
-    failed.sort(key=lambda each: each[1]["since"] or 0, reverse=True)
-    names, latest = [name for name, _ in failed], failed[0][1]
+    names, latest = [each["name"] for each in failed], failed[0]
     ill = [each for each in _ill_services(known) if each["status"] == STATUSES[FAIL]]
     affected = [
         it for it in ill if any(_has_failed(known, one) for one in it["instances"].values())
@@ -125,7 +140,7 @@ def _failure(known: Known) -> Row | None:
         affected=len(affected),
         down=[each["name"] for each in affected if not each["up"]],
         others=[each["name"] for each in ill if not any(each is it for it in affected)],
-        apps=[_share(each) for each in known.apps if not each["workers"].keys().isdisjoint(names)],
+        apps=[_share(each) for each in known.apps if each["has_lost"]],
     )
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from gossip._admin.commands import READ_COMMANDS, WRITE_COMMANDS, parse_arguments, run_command
-from gossip.servers.http.handler_types import HandlerContext, Request, Routes
+from gossip.servers.http.handler_types import HandlerContext, Reply, Request, Routes
+from gossip.servers.http.ui_json import encode_in_slices
 
 _COMMON_PARAMS = frozenset({"token", "dc"})
 
@@ -21,7 +22,8 @@ async def _change(context: HandlerContext, request: Request) -> Any:
 
 
 async def _page(context: HandlerContext, request: Request) -> Any:
-    return await context.page.read(request.query.get("since", ""), request.query.getall("read", []))
+    since, wanted = request.query.get("since", ""), request.query.getall("read", [])
+    return Reply(200, await encode_in_slices(await context.page.read(since, wanted)), is_json=True)
 
 
 ROUTES: Routes = {"gossip/": {"GET": _read, "PUT": _change}, "gossip/page": {"GET": _page}}

@@ -12,6 +12,7 @@ const HISTORY = 600 // seconds that the charts cover at most
 const WORKERS = 12 // that are listed until the user asks for all
 const FINDINGS = 5 // likewise
 const COLORS = 8 // in the style sheet
+const COUNTED = "counted since the workers started"
 const BANDS = 16 // of single workers; beyond it, the chart has two groups
 
 /** The icon of each status of a worker. All others are faults. */
@@ -26,6 +27,11 @@ const STATUSES = {
 
 const histories = new Map() // the samples of each app, since the page was opened
 const expanded = new Set()
+
+export function clearApps() {
+  histories.clear()
+  expanded.clear()
+}
 
 /** A new process may have the name of an old one. */
 const id = worker => `${worker.name}, PID ${worker.pid ?? "unknown"}`
@@ -60,7 +66,7 @@ export function showApps(view) {
   let lack = "No app has this text in its name, workers or declarations."
   if (!report.apps.some(app => !open || app.name === open)) {
     lack = `No member of this pool runs ${open ? `an app called ${bdi(open)}` : "an app"}.`
-    if (report.apps.length === 0) lack += " Workers need the same label and key as this agent."
+    if (!report.has_met_apps) lack += " If one is running, give this agent its label and key."
     if (report.apps.some(app => app.name === null)) lack = "The workers do not say their app."
   }
   write(
@@ -95,9 +101,9 @@ function app(one, { filter, redraw }) {
 
   const [findings, more] = cut("finding", one.findings, FINDINGS)
   const rows = findings.map(each => make("li", {}, finding(each)))
-  const declared = Object.entries(DECLARED).map(([field, [title, columns]]) => {
+  const declared = Object.entries(DECLARED).map(([field, [title, columns, remark = COUNTED]]) => {
     const rows = wanted(one[field])
-    return rows.length > 0 && card(title, "counted since the workers started", table(columns, rows))
+    return rows.length > 0 && card(title, remark, table(columns, rows))
   })
   // A card that is absent keeps its place, so that the others keep their selected text.
   const parts = [

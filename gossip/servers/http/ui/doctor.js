@@ -5,8 +5,6 @@ import { pool } from "./live.js"
 import { ago } from "./times.js"
 import { LEVELS, bdi, count, failure, problem } from "./words.js"
 
-const MEMBERS = 4 // maximum number of failed members listed
-
 /** The parts of a row for a finding. */
 export const finding = ({ level, text, at, line }) => [
   mark(LEVELS[level]),
@@ -24,11 +22,17 @@ const ROWS = {
   ],
   failed: ({ name, since, why }) => [
     mark("failed"),
-    linkTo("members", name, `${bdi(name)} has failed`),
+    // Another process may have its name by now, or this agent has only heard of it.
+    pool.members.get(name)?.status === "failed"
+      ? linkTo("members", name, `${bdi(name)} has failed`)
+      : linkTo("apps", "", `${bdi(name)} has failed`),
     ago(since),
     make("p", {}, failure(why)),
   ],
-  more: many => [mark("failed"), linkTo("members", "", `and ${count(many, "more member")}`)],
+  more: many => [
+    mark("failed"),
+    make("a", { href: "#/members", class: "all-failed" }, `and ${count(many, "more member")}`),
+  ],
 }
 
 const rows = new Rows(
@@ -37,16 +41,12 @@ const rows = new Rows(
   (row, [kind, one]) => write(row, ROWS[kind](one)),
 )
 
-export function showFindings({ findings, error, checked_at }) {
-  const failed = [...pool.members]
-    .filter(([, each]) => each.status === "failed")
-    .map(([name, { since, why }]) => ({ name, since, why }))
-    .sort((a, b) => b.since - a.since)
+export function showFindings({ findings, failed, failed_count, error, checked_at }) {
   const shown = Object.entries({
     unread: error ? [error] : [],
     finding: findings,
-    failed: failed.slice(0, MEMBERS),
-    more: failed.length > MEMBERS ? [failed.length - MEMBERS] : [],
+    failed,
+    more: failed_count > failed.length ? [failed_count - failed.length] : [],
     node: [...pool.nodes.values()].filter(each => each.problems.length),
   }).flatMap(([kind, all]) => all.map((one, at) => [`${kind} ${one.name ?? at}`, [kind, one]]))
   rows.show(shown)

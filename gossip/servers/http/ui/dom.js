@@ -78,11 +78,24 @@ export function command(line) {
   return make("div", { class: "command" }, make("code", {}, line), button)
 }
 
+/** The elements that the scripts fill: those that are empty as the page comes. */
+const blanks = [...document.querySelectorAll("main [id], main .tip")].filter(
+  each => !each.hasChildNodes(),
+)
+const lists = []
+
+/** Removes all that the scripts have put into the views, visible or not. */
+export function clearViews() {
+  for (const each of lists) each.show([])
+  for (const each of blanks) each.replaceChildren()
+}
+
 /** A keyed list with one element per item. Elements are reused, which preserves their focus and
  * open state, and are refilled when their item changes. */
 export class Rows {
   constructor(parent, create, fill) {
     Object.assign(this, { parent, create, fill, shown: new Map() })
+    if (parent.isConnected) lists.push(this)
   }
 
   /** items: pairs of a key and the JSON-serializable data to show. */

@@ -33,13 +33,6 @@ export function showKV({ filter, open }) {
   if (open) showValue(open)
 }
 
-/** A tab without access must not keep keys or a value, even hidden. */
-export function clearKV() {
-  list.show([])
-  write($("#key-name"))
-  write($("#value"))
-}
-
 function remarkOn(all, found) {
   if (!all) {
     const command = `curl -X PUT -d 5 ${location.origin}/v1/kv/config/limit`
@@ -57,21 +50,27 @@ function showValue(key) {
   const base64 = valueOf(read("value", key), $("#value-state"), "This key")
   const bytes = typeof base64 === "string" && Uint8Array.from(atob(base64), it => it.charCodeAt())
   write($("#key-name"), shown(key))
-  write($("#key-size"), bytes && count(bytes.length, "byte"))
+  const text = bytes && asText(bytes)
+  const form = text === null && ", not text: shown in hexadecimal"
+  write($("#key-size"), bytes && [count(bytes.length, "byte"), form])
   // As a node of its own, because `write` would look for the marks of `bdi` in a string.
   const lack = base64 === null && "This agent has no such key."
-  write($("#value"), bytes ? new Text(readable(bytes)) : lack)
+  write($("#value"), bytes ? new Text(text ?? asHex(bytes)) : lack)
   $("#value").hidden = base64 === undefined
 }
 
-/** A value as text or, if it is binary, its first bytes in hexadecimal. */
-function readable(value) {
+/** Returns null if the value is not UTF-8. */
+function asText(value) {
   try {
     const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
     return visible(decoder.decode(value)) || "(empty)"
   } catch {
-    const start = [...value.slice(0, 1024)].map(each => each.toString(16).padStart(2, "0"))
-    const more = value.length > 1024 ? ` … ${digits(value.length - 1024)} more` : ""
-    return start.join(" ") + more
+    return null
   }
+}
+
+function asHex(value) {
+  const start = [...value.slice(0, 1024)].map(each => each.toString(16).padStart(2, "0"))
+  const more = value.length > 1024 ? ` … ${digits(value.length - 1024)} more` : ""
+  return start.join(" ") + more
 }

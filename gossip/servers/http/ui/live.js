@@ -22,6 +22,7 @@ let readings = new Map()
 let shown = new Map()
 let isUrgent = false
 let wake = () => {}
+let request = new AbortController()
 
 /** The agent's time, in Unix seconds. */
 export const now = () => Date.now() / 1000 + clock
@@ -32,7 +33,7 @@ export const isLive = () => !link.problem && Date.now() < link.answeredAt + LIVE
 /** Returns the state of a report, and keeps it up to date for as long as each drawing reads it.
  *
  * It has a `value`, or an `error` that says why it has none, or neither before its first result.
- * `at` is when the agent began to read it. */
+ * `at` is when the agent began to read it, which `took` some seconds. */
 export function read(name, argument = "") {
   const key = `${name}:${argument}`
   const reading = shown.get(key) ?? readings.get(key) ?? { name, argument, version: "" }
@@ -54,10 +55,12 @@ export function useToken(token) {
   askNow()
 }
 
-/** Drops the token, and what the tab has read with it. */
+/** Drops the token, and what the tab has read with it. That needs no answer of the agent. */
 export function signOut() {
   sessionStorage.removeItem("token")
+  request.abort()
   forget()
+  Object.assign(link, { problem: "You have signed out.", isRefused: true })
   askNow()
 }
 
@@ -92,22 +95,26 @@ async function update() {
   const asked = [...readings.values()]
   const query = new URLSearchParams({ since })
   for (const each of asked) query.append("read", `${each.name}:${each.version}:${each.argument}`)
+  const { signal } = (request = new AbortController())
   try {
-    take(await ask(query), asked)
+    const message = await ask(query, signal)
+    signal.throwIfAborted()
+    take(message, asked)
     Object.assign(link, { answeredAt: Date.now(), problem: "", isRefused: false })
   } catch (error) {
+    if (signal.aborted) return
     link.problem = error instanceof Failure ? error.message : "The agent does not answer."
     link.isRefused = error instanceof Refusal
     if (link.isRefused) forget()
   }
 }
 
-async function ask(query) {
+async function ask(query, signal) {
   const token = sessionStorage.getItem("token")
   if (/[^ -~]/.test(token ?? "")) throw new Refusal("A token has only ASCII characters.")
   const response = await fetch(`/v1/gossip/page?${query}`, {
     headers: token ? { "X-Consul-Token": token } : {},
-    signal: AbortSignal.timeout(TIMEOUT),
+    signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT)]),
     cache: "no-store",
   })
   if (response.ok) return response.json()

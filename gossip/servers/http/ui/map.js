@@ -46,6 +46,15 @@ export function showMap(measured) {
   drawn = state
 }
 
+export function clearMap() {
+  spots = []
+  zones = []
+  distances = new Map()
+  drawn = ""
+  canvas.width = 0
+  canvas.removeAttribute("aria-label")
+}
+
 export function drawMap() {
   const { width, height } = box.getBoundingClientRect()
   if (!width || !pool.agent) return

@@ -129,6 +129,8 @@ const unknown = error => ({
   headline: { kind: error ? "unread" : "looking" },
   apps: [],
   findings: [],
+  failed: [],
+  failed_count: 0,
   error,
 })
 
@@ -147,23 +149,22 @@ export function showNow({ filter }) {
   const level = verdict.level ?? verdict.headline.level
   write($("#headline"), level && mark(LEVELS[level]), title)
   write($("#because"), text)
-  showFacts(all)
+  showFacts(all, verdict)
   showFindings(verdict)
-  news.show([...pool.news].reverse())
-  $("#news").hidden = !pool.news.size
-  $("#no-news").hidden = pool.news.size > 0
+  news.show([...pool.news].sort(([a, one], [b, other]) => other.at - one.at || b - a))
   $("#alone").hidden = present(pool.members).length > 1
   write($("#join"), joining(pool.agent))
   showEmpty(all.length, found.length)
 }
 
-function showFacts(all) {
+function showFacts(all, { failed_count }) {
   const members = present(pool.members)
   const up = members.filter(([, each]) => each.status !== "failed").length
   const times = Object.values(read("distances").value ?? {}).sort((a, b) => a - b)
   const middle = times[times.length >> 1]
   const well = all.filter(each => each.status === "passing").length
-  const rows = [["Members alive", digits(up), `of ${digits(members.length)}`]]
+  const total = Math.max(members.length, up + failed_count)
+  const rows = [["Members alive", digits(up), `of ${digits(total)}`]]
   if (all.length) rows.push(["Services healthy", digits(well), `of ${digits(all.length)}`])
   if (middle !== undefined) rows.push(["Round trip", middle.toFixed(1), "ms, median"])
   write(

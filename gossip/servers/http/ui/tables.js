@@ -38,7 +38,8 @@ function result({ running_since: since, last_result: last }) {
   return last && [mark(last === "ok" ? "passing" : "warning"), bdi(last)]
 }
 
-/** By the field of an app's summary: the title and the columns. */
+/** By the field of an app's summary: the title, the columns, and a remark if the numbers are no
+ * totals. */
 export const DECLARED = {
   functions: [
     "Totals",
@@ -60,6 +61,7 @@ export const DECLARED = {
       "Late by": ({ due_late_seconds: late }) =>
         late > 0 && [late >= LATE && mark("warning"), duration(late)],
     },
+    "now",
   ],
   jobs: [
     "Jobs",
@@ -110,7 +112,7 @@ export const DECLARED = {
       "Load errors": "load_errors",
     },
   ],
-  presence: ["Presence", { Name: named, Entries: "entries", Topics: "topics" }],
+  presence: ["Presence", { Name: named, Entries: "entries", Topics: "topics" }, "now"],
   stores: [
     "Store",
     {

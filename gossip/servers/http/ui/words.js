@@ -29,9 +29,12 @@ export function span(seconds) {
  * around it. `make` wraps the marked part in a `<bdi>`. */
 export const bdi = name => `\u2068${`${name}`.replace(/[\u2066-\u2069]/g, "")}\u2069`
 
-/** Spells out the characters that take no room, such as a BOM or a NUL: `\u{feff}`. */
+/** Spells out the characters that take no room, such as a BOM or a return: `\u{feff}`. */
 export const visible = text =>
-  text.replace(/(?![\t\n\r\u200d])[\p{Cc}\p{Cf}]/gu, it => `\\u{${it.codePointAt().toString(16)}}`)
+  text.replace(
+    /(?![\t\n])[\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}]/gu,
+    it => `\\u{${it.codePointAt().toString(16)}}`,
+  )
 
 /** `a`, `a and b`, `a, b and 3 more`. */
 export function list(names, all = names.length) {
@@ -47,8 +50,11 @@ export const TROUBLED = ["suspect", "silent", "unstable"]
 /** The status icon of each level of a finding. */
 export const LEVELS = { FAIL: "critical", WARN: "warning", NOTE: "left", OVER: "left" }
 
-/** The pairs of a name and a member, without those that have left. */
-export const present = members => [...members].filter(([, each]) => each.status !== "left")
+/** The statuses of a member that nobody misses. */
+export const GONE = ["left", "replaced"]
+
+/** The pairs of a name and a member, without those that are gone. */
+export const present = members => [...members].filter(([, each]) => !GONE.includes(each.status))
 
 /** Why a member failed, as far as this agent knows. */
 export function failure(why) {
@@ -85,7 +91,8 @@ export function joining({ address, label, encrypted, datacenter }) {
   if (label) words.push("--label", quoted(label))
   if (datacenter !== "dc1") words.push("--datacenter", quoted(datacenter))
   const isLocal = /^(127\.|\[::1\])/.test(address)
-  if (!isLocal) words.push("--bind ITS-ADDRESS")
+  // On a free port, an agent adds the port to its name, which would else be that of this one.
+  words.push("--bind", isLocal ? quoted(address.replace(/\d+$/, "0")) : "ITS-ADDRESS")
   if (encrypted) words.push("--key-file KEY-FILE")
   else if (!isLocal) words.push("--plaintext")
   return words.join(" ")
@@ -103,8 +110,11 @@ export function item({ kind, names, services, nodes, count: many, text, why }) {
   const who = list(nodes, many)
   const what = services > 3 ? count(services, "service") : list(names)
   const s = services > 1 ? "" : "s"
+  const checks = services > 3 ? count(services, "check") : `Check${s ? "" : "s"} ${what}`
   const together = why?.cause === "crashed" ? "Their processes have ended." : "They do not answer."
   const titles = {
+    started: ["new", "This agent started", "It has not seen what happened before."],
+    "failed-earlier": ["failed", `${who} failed`, "That was before this agent started."],
     joined: ["alive", `${who} joined`],
     left: ["left", `${who} left`],
     failed: ["failed", `${who} failed`, many === 1 ? failure(why) : together],
@@ -114,6 +124,10 @@ export function item({ kind, names, services, nodes, count: many, text, why }) {
     registered: ["new", `${what} registered`, `on ${who}`],
     deregistered: ["left", `${what} deregistered`, `on ${who}`],
     maintenance: ["left", `Maintenance ${names[0] ? `of ${what} ` : ""}on ${who}`, text],
+    maintained: ["passing", `Maintenance on ${who} ended`],
+    "check-passing": ["passing", `${checks} no longer fail${s} on ${who}`],
+    "check-warning": ["warning", `${checks} warn${s} on ${who}`, text],
+    "check-critical": ["critical", `${checks} fail${s} on ${who}`, text],
     passing: ["passing", `${what} work${s} on ${who}`, text],
     warning: ["warning", `${what} warn${s} on ${who}`, text],
     critical: ["critical", `${what} fail${s} on ${who}`, text],

@@ -58,6 +58,28 @@ async def test_the_socket_is_paused_only_while_more_data_waits_behind_a_rest():
     assert (link.got, link.transport.resume_reading.called) == ([*range(6)], True)
 
 
+async def test_no_read_goes_straight_into_a_large_frame_while_an_earlier_one_waits():
+    connection = new_link().connection
+    connection.parser = Mock(needed=200_000, feed=lambda data, start, most: len(data))
+    connection.data_received(b"its header")
+    assert connection.room() is connection.get_buffer(-1) is connection.parser.room()
+    connection.data_received(b"this waits")
+    assert connection.room() is None
+    assert connection.get_buffer(-1) is not connection.parser.room()
+    connection.buffer_updated(5)
+    await turns(2)
+    assert not connection.parser.advance.called
+
+
+async def test_a_second_read_in_one_turn_gets_no_second_slice():
+    link = new_link()
+    link.connection.data_received(read_of(0))
+    link.connection.data_received(read_of(1))
+    assert (link.got, link.transport.pause_reading.called) == ([0], False)
+    await turns(1)
+    assert link.got == [0, 1]
+
+
 async def test_the_end_of_a_rest_does_not_resume_a_socket_that_waits_for_memory():
     link = new_link()
     link.connection.data_received(read_of(0, 1))
@@ -70,6 +92,7 @@ async def test_a_frame_that_has_ended_is_not_unfinished_while_the_rest_waits():
     link = new_link()
     data = read_of(*range(5))
     link.connection.data_received(data[:3])
+    await turns(1)
     link.connection.data_received(data[3:])
     assert link.got == [0]
     assert (link.on_partial_read.call_count, link.connection.is_within_message) == (2, False)

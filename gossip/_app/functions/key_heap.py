@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from math import inf
 
 _SPARE_ITEMS = 64
-_MOVED_ITEMS = 8  # for each change of a key
+_MOVED_ITEMS = 3  # for each change of a key
 
 
 class KeyHeap:

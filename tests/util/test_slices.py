@@ -68,7 +68,7 @@ async def test_a_slice_has_a_longest_time(loop):
 
 
 async def test_urgent_work_gets_twice_the_hosts_time_beside_other_work(loop):
-    works = loop.work(2000), loop.work(5000, urgent=True)
+    works = loop.work(2000), loop.work(5000, urgent=True, longest=0.001)
     assert (await loop.run(*works, host=lambda turn: 4))[4] == about(1 + 8)
 
 

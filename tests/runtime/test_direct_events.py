@@ -94,10 +94,10 @@ async def test_a_node_with_a_reader_tells_a_stopped_app_from_one_that_is_down(qu
         await tell(node, alive(1, **APP), alive(2, **APP), alive(3, **APP))
         await tell(node, failure(1))
         await tell(node, alive(2, 2), alive(3, 2), claim("dead", 2, 2, by="m2"))
-        assert node._serf.stopped_apps() == {"0123abcd"}
+        assert not node._serf.crashes.has_open("0123abcd")
         await tell(node, alive(4, **APP))
         await tell(node, failure(4))
-        assert node._serf.stopped_apps() == set()
+        assert node._serf.crashes.has_open("0123abcd")
 
 
 @pytest.mark.parametrize("topics", [True, None])

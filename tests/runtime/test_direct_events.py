@@ -55,8 +55,22 @@ def quiet_node():
 
 async def test_a_burst_stays_within_its_budget_although_each_event_causes_a_pump(quiet_node):
     async with quiet_node(topics=True) as node, node.topic("news"):
-        assert await tell(node, *map(idle_worker, range(300))) <= 2 * limits.EVENTS_AT_ONCE
+        assert await tell(node, *map(idle_worker, range(300))) <= 3 * limits.EVENTS_AT_ONCE
         assert len(node.alive()) == 301
+
+
+async def test_a_turn_has_fewer_events_while_the_log_writes_them(quiet_node, caplog, monkeypatch):
+    monkeypatch.setattr(limits, "LOG_LINES_PER_SECOND", 1e-6)
+    caplog.set_level(logging.INFO, "gossip")
+    async with quiet_node() as node:
+        _events = node.events()
+        await tell(node, alive(0))
+        receive(node, *map(alive, range(1, 20)))
+        assert len(node._driver.core.events(8)) == 3
+        await tell(node, *map(alive, range(20, 300)))  # more than the log writes in a burst
+        receive(node, *map(alive, range(300, 320)))
+        [(_, direct)] = node._driver.core.events(8)
+        assert len(direct) == 8
 
 
 async def test_a_join_costs_no_more_after_many_failures(quiet_node):

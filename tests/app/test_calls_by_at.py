@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from functools import partial
 
 import pytest
 
@@ -11,7 +12,8 @@ from tests.app.pool import Pool, on, story_test
 SHELVES = [f"shelf{number}" for number in range(20)]
 
 
-def shelves(app, worker):
+def shelves(app, worker, store=""):
+    worker.settings = {"store": store}
     books = gossip.Entries[str, list[str]]()
     function = app.function(handover=books, serial=False, timeout=60)
 
@@ -26,6 +28,12 @@ def shelves(app, worker):
             await asyncio.sleep(0.5)
             shelf.clear()
 
+    @function
+    async def collect(count: int) -> list[str]:
+        taken = [books.pop(shelf) and shelf for shelf in [*books][:count]]
+        await asyncio.sleep(10)
+        return taken
+
     @app.function(timeout=60)
     async def count_slowly() -> int:
         count = len(books)
@@ -35,8 +43,8 @@ def shelves(app, worker):
     vars(worker).update(locals())
 
 
-async def filled(world):
-    pool = Pool(world, shelves)
+async def filled(world, store=""):
+    pool = Pool(world, partial(shelves, store=store))
     [worker] = await pool.add()
     for shelf in SHELVES:
         await on(worker, worker.add.at_owner(shelf, "atlas"))
@@ -51,6 +59,31 @@ async def test_a_call_that_changes_entries_fails_if_some_move_meanwhile(world):
     with pytest.raises(gossip.RequestError, match="Call it again"):
         await call
     await on(worker, worker.clear_each.at(worker.name))
+
+
+@pytest.mark.parametrize("store", ["", "postgresql://db/site"], ids=["memory", "store"])
+@story_test()
+async def test_what_such_a_call_has_removed_is_put_back(world, store):
+    pool, worker = await filled(world, store)
+    call = on(worker, worker.collect.at(worker.name, 5))
+    await pool.add()
+    with pytest.raises(gossip.RequestError):
+        await call
+    parts = await on(worker, worker.collect.at_all(100))
+    assert sorted(shelf for part in parts.values() for shelf in part) == sorted(SHELVES)
+
+
+@pytest.mark.parametrize("store", ["", "postgresql://db/site"], ids=["memory", "store"])
+@story_test()
+async def test_entries_that_arrive_do_not_fail_it(world, store):
+    pool, worker = await filled(world, store)
+    [other] = await pool.add()
+    await asyncio.sleep(2)
+    own = [*worker.books.local]
+    call = on(worker, worker.collect.at(worker.name, 100))
+    await asyncio.sleep(1)
+    await pool.stop(other)
+    assert await call == own
 
 
 @story_test()

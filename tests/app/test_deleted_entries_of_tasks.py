@@ -64,7 +64,10 @@ def sensors(app, worker, *, task, store=""):
             await asyncio.Event().wait()
         finally:
             await asyncio.sleep(1)
-            readings.pop(sensor, None)
+            worker.found = [sensor in readings, readings.get(sensor), readings.pop(sensor, None)]
+            for use in readings.__getitem__, readings.__delitem__, readings.pop:
+                with pytest.raises(KeyError):
+                    use(sensor)
             worker.has_cleaned_up = True
 
     async def takes_it_out(sensor):
@@ -102,14 +105,15 @@ async def final_reading(worker):
 @pytest.mark.parametrize("how", ["at_owner", "at_all"])
 @pytest.mark.parametrize("task", ["in_a_thread", "in_a_clean_up"])
 @story_test()
-async def test_a_last_assignment_brings_no_entry_back_and_logs_nothing(
+async def test_a_last_assignment_brings_no_entry_back_and_logs_no_traceback(
     world, caplog, task, how, store
 ):
     worker = await attached(world, task, store)
     call = worker.detach.at_owner("roof") if how == "at_owner" else worker.detach_all.at_all()
     await on(worker, call)
     assert await final_reading(worker) is None
-    assert "deleted" not in caplog.text
+    assert "ends a task: the entry 'roof'" in caplog.text
+    assert "Traceback" not in caplog.text
 
 
 @pytest.mark.parametrize("store", ["", STORE], ids=["memory", "store"])
@@ -140,11 +144,15 @@ async def test_a_task_that_has_put_its_entry_back_has_no_right_to_do_so_again(wo
     assert await final_reading(worker) is None
 
 
+@pytest.mark.parametrize("next_entry", [None, 500])
 @story_test()
-async def test_a_clean_up_may_remove_an_entry_that_is_gone(world):
+async def test_a_clean_up_finds_no_entry_after_the_deletion_and_runs_to_its_end(world, next_entry):
     worker = await attached(world, "by_removal")
     await on(worker, worker.detach.at_owner("roof"))
-    assert await final_reading(worker) is None
+    if next_entry:
+        await on(worker, worker.attach.at_owner("roof", next_entry))
+    assert await final_reading(worker) == next_entry
+    assert worker.found == [False, None, None]
     assert worker.has_cleaned_up
 
 

@@ -11,7 +11,7 @@ from gossip.errors import StateError
 
 
 class EntryDeleted(StateError):
-    """A task has tried to change its entry after a call has deleted it."""
+    """A task has tried to assign its entry after a call has deleted it."""
 
 
 @dataclass(slots=True)
@@ -30,10 +30,12 @@ class TaskUse:
     is_running: bool = True
     has_taken_it: bool = False
 
-    def may_change(self) -> bool:
-        if self.group.deletions.get(self.key, 0) != self.deletions:
-            return False
-        return self.has_taken_it or self.group.entries.has_key(self.key)
+    def has_lost_it(self) -> bool:
+        return self.group.deletions.get(self.key, 0) != self.deletions
+
+    def may_assign(self) -> bool:
+        is_there = self.has_taken_it or self.group.entries.has_key(self.key)
+        return is_there and not self.has_lost_it()
 
 
 current: ContextVar[TaskUse | None] = wrappers.inherited(ContextVar("task", default=None))

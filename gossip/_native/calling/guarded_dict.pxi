@@ -6,6 +6,7 @@ cdef object NO_DEFAULT = object()
 
 cdef class GuardedDict:
     """The subclass has `_require_read`, `_require_write` and `_require_removal`, which take a key.
+    The first and the last return False if the current code must find no entry.
 
     Each method ends in one operation of the dict, so that it is as safe beside threads.
     """
@@ -22,11 +23,11 @@ cdef class GuardedDict:
             return False
         return run.argument is key or (type(key) is str and run.argument == key)
 
-    cdef inline int require_read(self, key) except -1:
+    cdef inline bint require_read(self, key) except -1:
         cdef Run run = executing_call()
-        if not (self.is_own(run, key) or (run is not None and run.opened == <void*>self)):
-            self._require_read(key)
-        return 0
+        if self.is_own(run, key) or (run is not None and run.opened == <void*>self):
+            return True
+        return self._require_read(key)
 
     cdef inline int require_write(self, key) except -1:
         cdef Run run = executing_call()
@@ -40,44 +41,51 @@ cdef class GuardedDict:
         self._require_write(key)
         return 0
 
-    cdef inline int require_removal(self, key) except -1:
+    cdef inline bint require_removal(self, key) except -1:
         cdef Run run = executing_call()
         if not self.is_own(run, key):
-            self._require_removal(key)
-        elif (value := self._local.get(key, NO_DEFAULT)) is not NO_DEFAULT:
+            return self._require_removal(key)
+        if (value := self._local.get(key, NO_DEFAULT)) is not NO_DEFAULT:
             run.served.taken[run.key] = key, value, (run,)
-        return 0
+        return True
 
     def __getitem__(self, key):
         if self.adds_missing and key not in self._local:
             self.require_write(key)
-        else:
-            self.require_read(key)
+        elif not self.require_read(key):
+            return self.missing(key)
         return self._local[key]
+
+    cdef missing(self, key):
+        """What the dict does for a key that it lacks; a Counter returns 0."""
+        if self.adds_missing:
+            self.require_write(key)
+        if hasattr(self._local, "__missing__"):
+            return self._local.__missing__(key)
+        raise KeyError(key)
 
     def __setitem__(self, key, value):
         self.require_write(key)
         self._local[key] = value
 
     def __delitem__(self, key):
-        self.require_removal(key)
+        if not self.require_removal(key) and key in self._local:
+            raise KeyError(key)
         del self._local[key]
 
     def __contains__(self, key):
-        self.require_read(key)
-        return key in self._local
+        return self.require_read(key) and key in self._local
 
     def get(self, key, default=None, /):
-        self.require_read(key)
-        return self._local.get(key, default)
+        return self._local.get(key, default) if self.require_read(key) else default
 
     def setdefault(self, key, default=None, /):
         self.require_write(key)
         return self._local.setdefault(key, default)
 
     def pop(self, key, default=NO_DEFAULT, /):
-        self.require_removal(key)
-        return self._local.pop(key) if default is NO_DEFAULT else self._local.pop(key, default)
+        entries = self._local if self.require_removal(key) else {}
+        return entries.pop(key) if default is NO_DEFAULT else entries.pop(key, default)
 
 
 cdef inline Run executing_call():

@@ -116,12 +116,12 @@ async def test_callbacks_get_the_same_slices(loop):
     pace, done, items = Pace(), asyncio.Event(), [*range(5000)]
 
     def work():
-        for _ in pace.items():
-            if not items:
-                return done.set()
+        while items:
             items.pop()
             loop.spend()
-        pace.call_soon(work)
+            if pace.is_over():
+                return pace.call_soon(work)
+        done.set()
 
     work()
     assert (await loop.run(done.wait(), host=lambda turn: 10))[3] == about(5)

@@ -37,7 +37,7 @@ class KeyHeap:
     def first(self) -> float:
         """No key has an earlier time. It is infinite if there is no key. Any thread may read it."""
         try:
-            return self._first_heap()[0][0]
+            return (self._first_heap() if self._old_heap else self._heap)[0][0]
         except IndexError:
             return inf
 
@@ -50,14 +50,15 @@ class KeyHeap:
 
     def discard(self, key: bytes) -> None:
         if self._times.pop(key, None) is not None:
-            if (heap := self._first_heap())[0][1] == key:
+            heap = self._first_heap() if self._old_heap else self._heap
+            if heap[0][1] == key:
                 heapq.heappop(heap)
             self._compact()
 
     def peek(self) -> bytes | None:
         """Returns the key whose time is `first`. If the first item is outdated, it corrects that
         one item and returns None, so that the caller can bound its work."""
-        heap = self._first_heap()
+        heap = self._first_heap() if self._old_heap else self._heap
         at, key = heap[0]
         if (moment := self._times.get(key)) == at:
             return key
@@ -69,18 +70,21 @@ class KeyHeap:
 
     def _first_heap(self) -> list[tuple[float, bytes]]:
         old, new = self._old_heap, self._heap
-        return old if old and (not new or old[:1] < new[:1]) else new
+        return old if not new or old[:1] < new[:1] else new
 
     def _compact(self) -> None:
         if not self._times:
             self._heap, self._old_heap = [], []
-        if not self._old_heap:
-            self._moved.clear()
-            if len(self._heap) <= 2 * len(self._times) + _SPARE_ITEMS:
-                return
-            self._old_heap, self._heap = self._heap, []
+        elif self._old_heap:
+            self._move_some()
+        elif len(self._heap) > 2 * len(self._times) + _SPARE_ITEMS:
+            self._old_heap, self._heap, self._moved = self._heap, [], set()
+
+    def _move_some(self) -> None:
         for _ in range(min(len(self._old_heap), _MOVED_ITEMS)):
             _, key = self._old_heap.pop()  # without its last item, a heap is still a heap
             if key in self._times and key not in self._moved:
                 self._moved.add(key)
                 heapq.heappush(self._heap, (self._times[key], key))
+        if not self._old_heap:
+            self._moved.clear()

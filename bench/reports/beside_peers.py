@@ -8,6 +8,7 @@ node or the agent, until it is idle again. The programs take turns, and the medi
 
 Serf is the library v0.11.0 on one thread, without compression, and a goroutine reads its events.
 Ours is a `Node` with the default driver, and a task reads its events. Neither probes nor gossips.
+In the rows of Python nodes, Serf gets the same packets; it has no topics or apps to tell.
 
 A compressed packet has a ping and five new alives; both nodes also compress their acks. With a full
 queue, each ack is filled with news about members, up to 1,400 bytes. foca has no compression, and

@@ -5,12 +5,13 @@ Records may change between any two batches.
 
 from __future__ import annotations
 
-from bisect import bisect
+from bisect import bisect, bisect_left
 from collections.abc import Callable, Iterator
 from itertools import chain
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
+from gossip.members import encode_name
 from gossip.records import Change, Record, RecordChanged, RecordDeleted, RecordsSnapshot
 
 if TYPE_CHECKING:
@@ -26,56 +27,74 @@ _index = attrgetter("index")
 _identity = attrgetter("key", "owner")
 
 
+def _key_bytes(record: Record | RecordDeleted) -> bytes:
+    return encode_name(record.key)
+
+
 class _Listing:
     """The records that existed when a cursor began, and the changes since then."""
 
     def __init__(self) -> None:
-        self._runs: list[list[Record]] = [[]]  # in the order of the keys
+        self._listed: list[Record] = []  # in the order of `_key_bytes`
         self._changes: dict[tuple[str, str], Record | RecordDeleted] = {}  # the oldest first
+        # The unchanged records, as far as they are sorted by index, and the limit of each part.
+        self._parts: list[list[Record]] = []
+        self._limits: list[int] = []
+        self._runs: list[list[Record]] = []  # sorted, and not yet merged into the parts
+        self._sample: list[int] = []  # of their indexes
+        self._sorted_count = 0
 
     def add(self, batch: list[Record | RecordDeleted], begun: int) -> None:
         """begun: the newest index when the cursor began. The core reports each later change again
         when it has listed all keys."""
         existing = [each for each in batch if type(each) is Record and each.index <= begun]
-        if len(self._runs[-1]) >= SORTED_AT_ONCE:
-            self._runs.append([])
-        self._runs[-1] += existing
-        if len(existing) < len(batch):
-            for each in batch:
-                if type(each) is not Record or each.index > begun:
-                    self._changes.pop(_identity(each), None)
-                    self._changes[_identity(each)] = each
+        self._listed += existing
+        if len(existing) == len(batch):
+            return
+        for each in batch:
+            if type(each) is not Record or each.index > begun:
+                if self._changes.pop(_identity(each), None) is None and self._parts:
+                    self._remove_from_parts(each)
+                self._changes[_identity(each)] = each
 
     def records(self) -> list[Record]:
         """In the order of the keys, apart from the changed ones."""
-        return self._unchanged([*chain.from_iterable(self._runs)]) + self._changed()
+        return self._unchanged(self._listed) + self._changed()
 
-    def sort_by_index(self) -> Iterator[tuple[Record, ...] | None]:
-        """Yields None between its steps, and the records last. It sorts each run, and then merges
-        one range of indexes in each step. A sample of the indexes gives ranges of equal size."""
-        if len(self._runs) == 1:
-            yield tuple(sorted(self.records(), key=_index))
-            return
-        sample: list[int] = []
-        for run in self._runs:
-            yield None
+    def sort_some(self) -> tuple[Record, ...] | None:
+        """One step towards all records by index, which the last step returns. The first steps sort
+        one run each. The others merge one range of indexes, whose limit the sample gives."""
+        if len(self._listed) <= SORTED_AT_ONCE:
+            return tuple(sorted(self.records(), key=_index))
+        if run := self._listed[self._sorted_count : self._sorted_count + SORTED_AT_ONCE]:
+            self._sorted_count += len(run)
             run.sort(key=_index)
-            sample += map(_index, run[::-_SAMPLE_GAP])
-        sample.sort(reverse=True)
-        merged: list[Record] = []
-        for last in reversed(sample[:: SORTED_AT_ONCE // _SAMPLE_GAP]):
-            yield None
-            part: list[Record] = []
-            for run in self._runs:
-                end = bisect(run, last, key=_index)
-                part += run[:end]
-                del run[:end]
-            merged += sorted(self._unchanged(part), key=_index)
-        merged += self._changed()
-        yield None
-        records = tuple(merged)
-        yield None  # freeing the list takes as long as copying it
-        yield records
+            self._runs.append(run)
+            self._sample += map(_index, run[::-_SAMPLE_GAP])
+            self._sample.sort()
+        elif some := self._sample[: SORTED_AT_ONCE // _SAMPLE_GAP]:
+            del self._sample[: len(some)]
+            self._merge_up_to(some[-1])
+        else:
+            return tuple(chain(*self._parts, self._changed()))
+        return None
+
+    def _merge_up_to(self, limit: int) -> None:
+        part: list[Record] = []
+        for run in self._runs:
+            end = bisect(run, limit, key=_index)
+            part += run[:end]
+            del run[:end]
+        self._parts.append(sorted(self._unchanged(part), key=_index))
+        self._limits.append(limit)
+
+    def _remove_from_parts(self, change: Record | RecordDeleted) -> None:
+        key, listed = _key_bytes(change), self._listed
+        first, end = bisect_left(listed, key, key=_key_bytes), bisect(listed, key, key=_key_bytes)
+        for old in listed[first:end]:
+            if old.owner == change.owner and old.index <= self._limits[-1]:
+                part = self._parts[bisect_left(self._limits, old.index)]
+                del part[bisect_left(part, old.index, key=_index)]
 
     def _unchanged(self, records: list[Record]) -> list[Record]:
         changes = self._changes
@@ -96,7 +115,7 @@ class Cursor:
         self._position: tuple[Any, ...] = _START
         self._is_behind = False  # whether the last batch has left changes unread
         self._listing: _Listing | None = _Listing()  # None unless a snapshot is due
-        self._sorting: Iterator[tuple[Record, ...] | None] | None = None
+        self._spent: _Listing | None = None  # freeing it takes long, so the next step does that
 
     @property
     def index(self) -> int:
@@ -106,6 +125,7 @@ class Cursor:
 
     def _read(self) -> list[Record | RecordDeleted]:
         """Reads a batch. A cursor that is too far behind starts again with a snapshot."""
+        self._spent = None
         found = self._records().changes(
             self.prefix, self._shared, *self._position, values_only=True, objects=True
         )
@@ -125,14 +145,10 @@ class Cursor:
         call again. The first result is a `RecordsSnapshot`."""
         if self._listing is None:
             return [*map(_change_of, self._read())] or (None if self._is_behind else [])
-        if self._sorting is None:
-            listing = self._extend_listing()
-            if self._is_behind:
-                return None
-            self._sorting = listing.sort_by_index()
-        if (records := next(self._sorting)) is None:
+        listing = self._extend_listing()
+        if self._is_behind or (records := listing.sort_some()) is None:
             return None
-        self._listing = self._sorting = None
+        self._listing, self._spent = None, listing
         return [RecordsSnapshot(records, self.index)]
 
     def one_by_one(self) -> Iterator[Change | None]:

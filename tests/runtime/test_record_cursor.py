@@ -10,6 +10,7 @@ from gossip._io import slices
 from gossip._serf import record_cursor
 from tests.support.call_counts import python_calls
 from tests.support.nodes import SECONDS_MAX, serf_node
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.sockets
 
@@ -23,7 +24,8 @@ class Writer:
 
     def change(self, count):
         for _ in range(count):
-            key = f"k/{self._rng.randrange(6000):04}"
+            start = self._rng.choice(["", "\udcff", "\ue000"])  # text and bytes sort differently
+            key = f"k/{start}{self._rng.randrange(2000)}"
             self.expected.pop(key, None)
             if self._rng.random() < 0.2:
                 self.shared.pop(key, None)
@@ -39,21 +41,32 @@ def apply(change, copy):
 
 
 @pytest.mark.parametrize("changes", [0, 1, 300])
-async def test_a_snapshot_is_exact_at_its_index_and_the_later_changes_follow(changes):
+async def test_a_snapshot_has_the_changes_between_its_steps_and_the_later_ones_follow(changes):
     async with serf_node("a", state=True) as node:
         writer = Writer(shared := node.state.shared)
-        cursor, by_index = shared.cursor("k/"), {shared.index: [*writer.expected.items()]}
+        cursor = shared.cursor("k/")
         while (found := cursor.look()) is None:
             writer.change(changes)
-            by_index[shared.index] = [*writer.expected.items()]
-        [snapshot] = found
-        records = [(each.key, each.value) for each in snapshot.records]
-        assert records == by_index[snapshot.index]
+        records = [(each.key, each.value) for each in found[0].records]
+        assert (records, found[0].index) == ([*writer.expected.items()], shared.index)
+        writer.change(changes)
         copy = dict(records)
         for change in cursor.all():
             apply(change, copy)
         assert copy == writer.expected
         assert [(it.key, it.value) for it in shared.find("k/")] == sorted(copy.items())
+
+
+async def test_a_snapshot_tells_the_owners_of_equal_keys_apart(monkeypatch):
+    monkeypatch.setattr(record_cursor, "SORTED_AT_ONCE", 32)
+    async with serf_node("a", state=True) as a, serf_node("b", a, state=True) as b:
+        for node in a, b:
+            node.state.update(dict.fromkeys(map(str, range(100)), b"old"))
+        await until(lambda: len(a.state.find()) == 200)
+        cursor, keys = a.state.cursor(), map(str, range(100))
+        while (found := cursor.look()) is None:
+            a.state[next(keys)] = b"new"
+        assert [*found[0].records] == sorted(a.state.find(), key=lambda each: each.index)
 
 
 async def test_changes_one_by_one_miss_nothing_whatever_happens_between_them():

@@ -12,7 +12,7 @@ from enum import IntEnum
 from math import inf
 from typing import NamedTuple
 
-from gossip._serf.channel_tag import channel_digest, served_channels
+from gossip._serf.channel_tag import channel_digest, may_have_channels, served_channels
 from gossip._serf.limits import CRASHED_APPS_MAX, CRASHES_MAX, CRASHES_REPORTED_MAX
 from gossip.members import Address, Member
 
@@ -156,6 +156,10 @@ class CrashLog:
         self._workers: dict[str, _Worker] = {}  # the live ones
 
     # Events of members.
+
+    def concerns(self, member: Member) -> bool:
+        """A quick test whether an event about this member can change anything."""
+        return may_have_channels(member.meta) or member.name in self._workers
 
     def on_alive(self, member: Member, now: float) -> None:
         """A worker removes an app from its tags when it stops it."""

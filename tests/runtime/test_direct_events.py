@@ -112,6 +112,9 @@ async def test_a_node_with_a_reader_tells_a_stopped_app_from_one_that_is_down(qu
         await tell(node, alive(4, **APP))
         await tell(node, failure(4))
         assert node._serf.crashes.has_open("0123abcd")
+        await tell(node, alive(5, **APP))
+        await tell(node, alive(5, 2, v="2"))  # it stops the app, and changes a tag at once
+        assert not node._serf.crashes.has_open("0123abcd")
 
 
 @pytest.mark.parametrize("topics", [True, None])

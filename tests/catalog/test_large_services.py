@@ -202,6 +202,25 @@ async def test_the_failure_of_their_member_ends_a_waiting_request_in_short_turns
         assert a.pick("web") is None
 
 
+async def test_requests_forget_few_endpoints_each_but_the_busy_ones_learn_of_a_change_at_once():
+    async with large_service() as a:
+        port_of(a)
+        await at_rest(a)
+        for _ in range(3 * SIZE):
+            port_of(a)
+        endpoints = a._parts.states.get("web", None, None).endpoints
+        *_, last = endpoints.all()
+        endpoints.begin(last, object(), 0.0)
+        for number in range(SIZE):
+            put(a.node, number, port=5000 + number)
+        await at_rest(a)
+        assert port_of(a) >= 5000
+        assert not last.target.is_registered
+        assert len(endpoints.all()) > SIZE / 3
+        assert min(port_of(a) for _ in range(5)) >= 5000
+        assert [each for each in endpoints.all() if each.target.address.port < 5000] == [last]
+
+
 async def test_closing_ends_the_tasks_that_apply_changes():
     async with node("a") as own:
         async with Services(own) as a:

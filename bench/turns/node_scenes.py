@@ -100,11 +100,10 @@ async def members(stage: Stage) -> None:
         await stage.each_key(lambda name: node.send_event(name), 100, callers=1)
     async with stage.step("stats and problems"):
         node.stats(), node.problems()
-    await burst("all fail", gossip.MemberFailed, map(dead, first))
-    await burst("as many replace them", gossip.MemberJoined, map(alive, second))
-    node.members()
     async with stage.step("a worker's report"):
         await stage.ask_for_report()
+    await burst("all fail", gossip.MemberFailed, map(dead, first))
+    await burst("as many replace them", gossip.MemberJoined, map(alive, second))
     await stage.stop()
 
 
@@ -212,6 +211,9 @@ async def catalog(stage: Stage) -> None:
         request()
     async with stage.step("then a request with a key"):
         request("b")
+    async with stage.step("the first register with an HTTP check"):
+        check = gossip.catalog.HTTP(f"http://{stage.node.address}/", interval=3600)
+        await result(services.register("own", port=80, check=check))
     async with stage.step("find of all"):
         services.find("web")
     async with stage.step("their member crashes", rest=0.3):

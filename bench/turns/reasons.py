@@ -1,5 +1,5 @@
-"""Why a row may be above the goal. "What can block the event loop" in docs/performance.md is made
-of this table. A row that is simply not cured yet has no place here."""
+"""Why a row may be above the goal. "What can block the event loop" in docs/performance.md has each
+line of this table. A row that is simply not cured yet has no place here."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ class Reason(Enum):
     START = "a start, before the host serves"
     INDIVISIBLE = "one operation of CPython or OpenSSL"
     USER = "your own code or values"
-    RESULT = "a call that must return that much at once"
+    RESULT = "a result of that size"
 
 
 class Excuse(NamedTuple):
@@ -25,35 +25,64 @@ class Excuse(NamedTuple):
     is_gil: bool = False
 
 
+_START = "the start of a node and its apps"
 EXCUSES = (
-    Excuse("the start of a node and its apps", Reason.START, ("*: start",)),
-    Excuse("the start of a node and its apps", Reason.START, ("*: start",), is_gil=True),
+    Excuse(_START, Reason.START, ("*: start",)),
+    Excuse(_START, Reason.START, ("*: start",), is_gil=True),
     Excuse(
-        "a step of a TLS handshake with a new peer",
-        Reason.INDIVISIBLE,
-        ("calls *: the first peer with TLS", "calls *: a second peer"),
+        "the first `register` with an HTTP, gRPC or HTTP/2 check, which imports its library",
+        Reason.START,
+        ("catalog *: the first register with an HTTP check",),
     ),
     Excuse(
-        "a thread imports `cryptography` for the first peer, or `prometheus-client` for a scrape",
+        "a step of a TLS handshake, with a new peer or after a key was removed",
+        Reason.INDIVISIBLE,
+        (
+            "calls *: the first peer with TLS",
+            "calls *: a second peer",
+            "calls *: the key is rotated",
+        ),
+    ),
+    Excuse(
+        "a thread holds the GIL while it imports the library for the first TLS or the first scrape",
         Reason.INDIVISIBLE,
         ("calls *: the first peer with TLS", "fastapi *: the first scrape"),
         is_gil=True,
     ),
-    Excuse("large arguments and results", Reason.USER, ("calls *: a large list of dicts",)),
+    Excuse(
+        "a dict grows, with far more than 25,000 entries in a worker",
+        Reason.INDIVISIBLE,
+        ("entries 250000: it leaves", "expiry 250000: all entries expire"),
+    ),
+    Excuse(
+        "encoding and decoding large arguments and results",
+        Reason.USER,
+        ("calls *: a large list of dicts",),
+    ),
+    Excuse(
+        "a loop that reads many waiting messages of a topic, and awaits nothing else",
+        Reason.USER,
+        ("topics *: a burst arrives",),
+    ),
     Excuse(
         "`Presence.who`, and the first item of `changes`",
         Reason.RESULT,
         ("presence *: who", "presence *: changes begins"),
     ),
     Excuse(
-        "the first `find` of many records, and the first item of their watch",
+        "the first `find` of many records",
         Reason.RESULT,
-        ("records *: the first find of all", "records *: a watch begins"),
+        ("records *: the first find of all",),
     ),
     Excuse(
-        "the first `members()`",
+        "the first call that lists the members",
         Reason.RESULT,
-        ("members 10000: the first list of all",),
+        ("members *: the first list of all",),
+    ),
+    Excuse(
+        "an agent's response with all instances, or with all tables of its page",
+        Reason.RESULT,
+        ("agent *: all instances by HTTP", "agent *: the page opens"),
     ),
 )
 

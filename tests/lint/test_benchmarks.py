@@ -15,6 +15,8 @@ from bench.routes import rows as route_rows
 from bench.routes.times import Timing
 from bench.support import tables
 from bench.support.figures import COUNT_TOLERANCE, DECLARED, Figures, Limit
+from bench.turns.reasons import EXCUSES
+from bench.turns.times import Play, Row, Time
 
 from .source_tree import FILES
 
@@ -120,6 +122,25 @@ def test_each_route_command_and_kind_of_query_has_a_row_in_the_benchmark_of_rout
 )
 def test_a_route_that_grows_without_a_reason_fails(row, large_ms, grows):
     assert Timing(row, 1.0, large_ms).grows == grows
+
+
+def test_the_manual_has_each_reason_for_a_long_turn():
+    rows = {f"| {each.what} | {each.reason.value} |" for each in EXCUSES}
+    assert sorted(row for row in rows if row not in FILES["docs/performance.md"]) == []
+
+
+@pytest.mark.parametrize(
+    ("multiple", "step", "turn_ms", "gil_ms", "fails"),
+    [
+        (1, "it leaves", 1.9, 1.9, False),
+        (1, "it leaves", 2.1, 0, True),
+        (10, "it leaves", 50, 0, False),
+        (10, "it leaves", 0, 2.1, True),
+    ],
+)
+def test_a_reason_excuses_only_its_own_figure(multiple, step, turn_ms, gil_ms, fails):
+    play = Play("entries", "asyncio", multiple)
+    assert Row(play, step, Time(turn_ms, "", 2), Time(gil_ms, "", 2), 0).fails == fails
 
 
 def test_the_figures_that_the_manual_shows_exist():

@@ -80,9 +80,9 @@ EXCUSES = (
         ("members *: the first list of all",),
     ),
     Excuse(
-        "an agent's response with all instances, or with all tables of its page",
+        "an agent's response with all instances of a service",
         Reason.RESULT,
-        ("agent *: all instances by HTTP", "agent *: the page opens"),
+        ("agent *: all instances by HTTP",),
     ),
 )
 

@@ -53,16 +53,13 @@ async def fastapi(stage: Stage) -> None:
 
     from gossip.contrib.fastapi import metrics, router
 
-    async def plain() -> None: ...
-
     _declare_functions(stage, stage.app)
     await stage.start(lambda: _more_workers(stage))
     web = FastAPI()
     web.state.gossip = stage.node
     web.add_api_route("/metrics", metrics)
-    web.add_api_route("/", plain)
     web.include_router(router)
-    await _asgi_get(web, "/")  # FastAPI prepares itself in its first request
+    await _asgi_get(web, "/members")  # FastAPI prepares itself in the first request
     await stage.peer()
     await stage.until(lambda: len(stage.node.alive()) == WORKERS)
     await stage.sleep(0.5)

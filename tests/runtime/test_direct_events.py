@@ -7,7 +7,7 @@ import pytest
 
 import gossip
 from gossip._core import capability_bit, encode_message
-from gossip._io import limits
+from gossip._io import limits, slices
 from gossip._serf.tags import encode_tags
 from tests.support.call_counts import python_calls
 from tests.support.invented_members import QUIET, alive, claim, receive
@@ -71,6 +71,20 @@ async def test_a_turn_has_fewer_events_while_the_log_writes_them(quiet_node, cap
         receive(node, *map(alive, range(300, 320)))
         [(_, direct)] = node._driver.core.events(8)
         assert len(direct) == 8
+
+
+async def test_the_first_use_of_a_topic_greets_the_members_in_slices(quiet_node, monkeypatch):
+    monkeypatch.setattr(slices, "SLICE_ITEMS_MAX", 10)
+    async with quiet_node(topics=None) as node:
+        await tell(node, *map(idle_worker, range(100)))
+        node.topic("news").publish(b"")
+        greeted = []
+        async with asyncio.timeout(30):
+            while sum(greeted) < 100:
+                with python_calls() as called:
+                    await asyncio.sleep(0)
+                greeted.append(called.count("TopicService._send_alive"))
+        assert max(greeted) <= 11
 
 
 async def test_a_join_costs_no_more_after_many_failures(quiet_node):

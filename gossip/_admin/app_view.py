@@ -44,6 +44,7 @@ async def apps(context: AdminContext, counters: Counters) -> list[dict[str, Any]
     rates = await recent_rates(roster.asked, counters)
     found = [*(await _summaries(context, roster)).values()]
     for app in found:
+        await asyncio.sleep(0)  # `app_health` goes through all workers
         statuses = {each["name"]: each["status"] for each in app["workers"]}
         app["level"] = app_health(statuses, app["findings"])["level"]
         for function in app["functions"]:
@@ -51,6 +52,7 @@ async def apps(context: AdminContext, counters: Counters) -> list[dict[str, Any]
             function["recent"] = rates.get((app["name"], function["name"]))
         for store in app["stores"]:
             store["fails"] = bool(store.pop("error"))
+        await asyncio.sleep(0)
         app["live_workers"] = sum(it["status"] not in ("failed", "client") for it in app["workers"])
         app["workers"] = await _worker_rows(app)
     return sorted(found, key=_worst_first)

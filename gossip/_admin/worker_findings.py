@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from statistics import median_high, median_low
 
@@ -48,7 +48,7 @@ async def reported_findings(
         for it, at in await shared_problems(workers)
         if wanted(it) and (worded := problem_finding(it))
     ]
-    return [*_clock_findings(workers), *found, *shared]
+    return [*[each async for each in _clock_findings(workers)], *found, *shared]
 
 
 def _with_reporters(finding: Finding, names: Sequence[str]) -> str:
@@ -57,15 +57,15 @@ def _with_reporters(finding: Finding, names: Sequence[str]) -> str:
     return printable(f"{each_of}{listed(names)}: {finding.text}")
 
 
-def _clock_findings(workers: Sequence[Worker]) -> Iterator[Finding]:
+async def _clock_findings(workers: Sequence[Worker]) -> AsyncIterator[Finding]:
     """One warning for each machine whose clock differs from that of most machines."""
     machines: dict[str, dict[str, float]] = {}
-    for each in workers:
+    async for each in Sliced(workers):
         if each.ahead is not None:
             machines.setdefault(each.member.address.host, {})[each.member.name] = each.ahead
-    clocks = [_typical(each.values()) for each in machines.values()]
+    clocks = [_typical(each.values()) async for each in Sliced(machines.values())]
     right = _typical(clocks) if len(clocks) > 1 else 0.0
-    for host, by_worker in machines.items():
+    async for host, by_worker in Sliced(machines.items()):
         wrong = {it: ahead for it, ahead in by_worker.items() if abs(ahead - right) >= CLOCK_WARNS}
         if wrong:
             finding = clock_finding(printable(listed(wrong)), _typical(wrong.values()) - right)

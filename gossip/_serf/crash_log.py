@@ -13,7 +13,12 @@ from math import inf
 from typing import NamedTuple
 
 from gossip._serf.channel_tag import channel_digest, may_have_channels, served_channels
-from gossip._serf.limits import CRASHED_APPS_MAX, CRASHES_MAX, CRASHES_REPORTED_MAX
+from gossip._serf.limits import (
+    CRASHED_APPS_MAX,
+    CRASHES_MAX,
+    CRASHES_REPORTED_MAX,
+    WATCHED_WORKERS_MAX,
+)
 from gossip.members import Address, Member
 
 NOTICE_SECONDS = 5.0
@@ -169,6 +174,8 @@ class CrashLog:
         if not apps:
             self._workers.pop(member.name, None)
         elif before is None or before.apps != apps:
+            if len(self._workers) >= WATCHED_WORKERS_MAX and before is None:
+                del self._workers[next(iter(self._workers))]  # its leave may have been missed
             self._workers[member.name] = (before or _Worker(apps, now))._replace(apps=apps)
             for app in apps:
                 for each in self.of_worker(app, member.name):

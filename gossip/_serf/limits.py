@@ -39,6 +39,10 @@ CRASHED_APPS_MAX: Final = 256
 """How many crashes of workers a node remembers for each app, and for how many apps. Beyond it: the
 oldest are forgotten, first those that have been made good."""
 
+WATCHED_WORKERS_MAX: Final = 1 << 14
+"""How many live workers a node watches, to tell a stop from a crash. Beyond it: the stop of one of
+the oldest goes unnoticed at this node."""
+
 CRASHES_REPORTED_MAX: Final = 32
 """How many of an app's latest crashes a node reports and an agent stores, and how many of those
 that are still open. Beyond it: others do not learn of the earlier ones."""

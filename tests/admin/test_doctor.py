@@ -134,7 +134,8 @@ def test_what_the_node_has_noticed_is_told_with_what_to_do() -> None:
         ("buffer", "WARN"),
     ]  # a process may stand still once
     assert codes_of(examined(FINE, problems=(problem("late", 3),))) == ["late"]
-    assert codes_of(examined(FINE, health=3)) == ["late"]
+    [late] = diagnose(checkup := examined(FINE, health=3))
+    assert (late.code, checkup.name in late.text) == ("late", True)
 
 
 def test_members_that_failed_come_first_and_what_is_over_last() -> None:

@@ -160,7 +160,7 @@ class UIData:
             "ready": self._admin.ready(),
             "not_synced": self._admin.not_synced(),
             "isolated": node.isolated,
-            "started": round(self._started),
+            "started": round(self._started, 1),
             "now": round(time.time(), 1),
         }
 

@@ -55,9 +55,12 @@ async def _doctor(reading: Reading) -> Any:
     members, memory = reading.admin.node.members(), reading.memory
     memory["members"] = _live(reading)
     memory["failed"] = {each.name for each in members if each.status == "failed"}
-    result, memory["answers"] = await app_view.checkup(reading.admin)
-    reports = (each.report for each in memory["answers"] if each.report)
+    result, answers = await app_view.checkup(reading.admin)
+    reports = [each.report async for each in Sliced(answers) if each.report]
     memory["starts"] = any(app.phase == "starting" for it in reports for app in it.apps.values())
+    old, memory["answers"] = [*memory.get("answers", ())], answers
+    async for _ in Sliced(range(len(old))):
+        old.pop()  # frees them one by one
     return result
 
 

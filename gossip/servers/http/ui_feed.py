@@ -295,7 +295,9 @@ class UIFeed:
         return self._to_json(instance, None, now) | {"since": round(now)}
 
     def _to_json(self, instance: Instance, previous: Row | None, now: float | None) -> Row:
-        return ui_rows.instance(instance, previous, now, to_jsonable(instance.node) == self._agent)
+        return ui_rows.of_instance(
+            instance, previous, now, to_jsonable(instance.node) == self._agent
+        )
 
     def _add_check_result(self, now: float, instance: Row) -> None:
         kind, checks = instance["own"], instance["problems"]
@@ -309,7 +311,7 @@ class UIFeed:
             self._instances[name] = found
         else:
             self._instances.pop(name, None)
-        self._state.put("services", name, ui_rows.service(rows) if rows else None)
+        self._state.put("services", name, ui_rows.of_service(rows) if rows else None)
 
     # The activity feed.
 

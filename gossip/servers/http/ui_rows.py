@@ -22,7 +22,7 @@ def instance_key(instance: Instance) -> str:
     return f"{to_jsonable(instance.node)}/{instance.id}"
 
 
-def service(instances: Mapping[str, Row]) -> Row:
+def of_service(instances: Mapping[str, Row]) -> Row:
     """A service has the status of its worst instance. Those that only warn are `up`.
 
     The worst instances come first. The page sorts services by `rank`: by the share of instances
@@ -59,7 +59,7 @@ def maintenance(checks: Sequence[Row]) -> Row | None:
     return next((each for each in checks if each["type"] == "maintenance"), None)
 
 
-def instance(found: Instance, previous: Row | None, now: float | None, is_own: bool) -> Row:
+def of_instance(found: Instance, previous: Row | None, now: float | None, is_own: bool) -> Row:
     """`own` is its status ignoring a failure of its node. For the arguments, see `problems`."""
     own = found.checks[len(found.host.own_checks) :]
     return {

@@ -195,9 +195,20 @@ async def test_the_last_batch_is_stored_although_some_keys_have_a_new_owner(worl
     assert await stop.entries() == for_all(["opening"])
 
 
+@pytest.mark.parametrize("delay", [0, 0.05], ids=["prompt", "late withdrawal"])
 @pytest.mark.parametrize("store", ["", STORE], ids=["memory", "store"])
 @story_test()
-async def test_a_deletion_stays_at_whatever_moment_the_newcomer_takes_the_key(world, store):
+async def test_a_deletion_stays_at_whatever_moment_the_newcomer_takes_the_key(
+    world, monkeypatch, store, delay
+):
+    request = Copies._request
+
+    async def withdraw_late(self, owner, batch, withdrawn):
+        if delay and withdrawn and owner == stop.successor.name:  # it passes the copy on meanwhile
+            await asyncio.sleep(delay)
+        return await request(self, owner, batch, withdrawn)
+
+    monkeypatch.setattr(Copies, "_request", withdraw_late)
     stop = await Stop.begin(world, [(lambda number: 19.36 + number / 100, "resign")])
     await stop.until(19.3)
     await stop.pool.add(1, partial(games, store=store))

@@ -62,7 +62,7 @@ async def test_a_call_that_changes_entries_fails_if_some_move_meanwhile(world):
 
 
 @pytest.mark.parametrize("store", ["", "postgresql://db/site"], ids=["memory", "store"])
-@story_test()
+@story_test(seeds=3)  # the third has pauses
 async def test_what_such_a_call_has_removed_is_put_back(world, store):
     pool, worker = await filled(world, store)
     call = on(worker, worker.collect.at(worker.name, 5))

@@ -51,26 +51,25 @@ async def filled(world, store=""):
     return pool, worker
 
 
+@pytest.mark.parametrize("store", ["", "postgresql://db/site"], ids=["memory", "store"])
 @story_test()
-async def test_a_call_that_changes_entries_fails_if_some_move_meanwhile(world):
-    pool, worker = await filled(world)
+async def test_a_call_that_changes_entries_fails_if_some_move_meanwhile(world, store):
+    pool, worker = await filled(world, store)
     call = on(worker, worker.clear_each.at(worker.name))
     await pool.add()
-    with pytest.raises(gossip.RequestError, match="Call it again"):
+    with pytest.raises(gossip.RequestError, match="has moved meanwhile"):
         await call
     await on(worker, worker.clear_each.at(worker.name))
 
 
 @pytest.mark.parametrize("store", ["", "postgresql://db/site"], ids=["memory", "store"])
 @story_test(seeds=3)  # the third has pauses
-async def test_what_such_a_call_has_removed_is_put_back(world, store):
+async def test_a_call_that_takes_entries_out_returns_them_although_others_move(world, store):
     pool, worker = await filled(world, store)
     call = on(worker, worker.collect.at(worker.name, 5))
     await pool.add()
-    with pytest.raises(gossip.RequestError):
-        await call
-    parts = await on(worker, worker.collect.at_all(100))
-    assert sorted(shelf for part in parts.values() for shelf in part) == sorted(SHELVES)
+    parts = [await call, *(await on(worker, worker.collect.at_all(100))).values()]
+    assert sorted(shelf for part in parts for shelf in part) == sorted(SHELVES)
 
 
 @pytest.mark.parametrize("store", ["", "postgresql://db/site"], ids=["memory", "store"])

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections import Counter
 from functools import partial
 
 import pytest
@@ -12,9 +13,9 @@ from tests.app.pool import Pool, on, story_test
 STORE = "postgresql://db/site"
 
 
-def sensors(app, worker, *, task, store=""):
+def sensors(app, worker, *, task, store="", initial=()):
     worker.settings = {"store": store}
-    readings = gossip.Entries[str, int]()
+    readings = gossip.Entries[str, int](initial)
     function = app.function(handover=readings, serial=True)
 
     @function
@@ -44,6 +45,11 @@ def sensors(app, worker, *, task, store=""):
     async def detach_and_report(sensor: str) -> None:
         del readings[sensor]
         await asyncio.sleep(3)
+
+    @app.function(handover=readings, serial=False)
+    async def attach_slowly(sensor: str, first: int) -> None:
+        await asyncio.sleep(0.2)
+        readings[sensor] = first
 
     def in_a_thread(sensor, stop):
         while not stop.is_set():
@@ -80,6 +86,20 @@ def sensors(app, worker, *, task, store=""):
         readings[sensor] = readings.pop(sensor)
         await in_a_clean_up(sensor)
 
+    async def counts_once_if_there(sensor):
+        await asyncio.sleep(2)
+        if sensor in readings:
+            readings[sensor] += 1
+        await asyncio.Event().wait()
+
+    async def drops_its_count(sensor):
+        try:
+            await asyncio.Event().wait()
+        finally:
+            await asyncio.sleep(1)
+            del readings[sensor]
+            worker.found = readings[sensor]
+
     async def counts(sensor):
         await asyncio.sleep(2)
         readings[sensor] += 1
@@ -89,8 +109,8 @@ def sensors(app, worker, *, task, store=""):
     vars(worker).update(locals())
 
 
-async def attached(world, task, store=""):
-    [worker] = await Pool(world, partial(sensors, task=task, store=store)).add()
+async def attached(world, task, store="", **options):
+    [worker] = await Pool(world, partial(sensors, task=task, store=store, **options)).add()
     await on(worker, worker.attach.at_owner("roof", 0))
     await asyncio.sleep(0.5)
     return worker
@@ -177,3 +197,20 @@ async def test_the_task_of_an_entry_that_was_created_anew_may_change_it(world):
     await on(worker, worker.detach.at_owner("roof"))
     await on(worker, worker.attach.at_owner("roof", 500))
     assert await final_reading(worker) == 501
+
+
+@story_test()
+async def test_an_entry_that_an_earlier_call_creates_anew_gets_a_task_that_finds_it(world):
+    worker = await attached(world, "counts_once_if_there")
+    attach = on(worker, worker.attach_slowly.at_owner("roof", 500))
+    await asyncio.sleep(0.1)
+    await asyncio.gather(attach, on(worker, worker.detach_and_report.at_owner("roof")))
+    assert await final_reading(worker) == 501
+
+
+@story_test()
+async def test_a_counter_raises_no_key_error_for_the_task_of_a_deleted_entry(world):
+    worker = await attached(world, "drops_its_count", initial=Counter())
+    await on(worker, worker.detach.at_owner("roof"))
+    await on(worker, worker.attach.at_owner("roof", 500))
+    assert (await final_reading(worker), worker.found) == (500, 0)

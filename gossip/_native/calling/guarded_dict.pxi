@@ -13,9 +13,11 @@ cdef class GuardedDict:
 
     cdef readonly object _local
     cdef bint adds_missing      # as a defaultdict does
+    cdef bint counts            # a Counter raises no KeyError
 
     def __init__(self, local, bint adds_missing):
         self._local, self.adds_missing = local, adds_missing
+        self.counts = not adds_missing and hasattr(local, "__missing__")
 
     cdef inline bint is_own(self, Run run, key) except -1:
         """Whether this is the entry of a call by key."""
@@ -57,11 +59,11 @@ cdef class GuardedDict:
         return self._local[key]
 
     cdef missing(self, key):
-        """What the dict does for a key that it lacks; a Counter returns 0."""
+        """For a key whose entry is hidden, which the current code cannot add either."""
+        if self.counts:
+            return 0
         if self.adds_missing:
             self.require_write(key)
-        if hasattr(self._local, "__missing__"):
-            return self._local.__missing__(key)
         raise KeyError(key)
 
     def __setitem__(self, key, value):
@@ -69,9 +71,10 @@ cdef class GuardedDict:
         self._local[key] = value
 
     def __delitem__(self, key):
-        if not self.require_removal(key) and key in self._local:
+        if self.require_removal(key):
+            del self._local[key]
+        elif not self.counts:
             raise KeyError(key)
-        del self._local[key]
 
     def __contains__(self, key):
         return self.require_read(key) and key in self._local

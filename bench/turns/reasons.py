@@ -50,9 +50,18 @@ EXCUSES = (
         is_gil=True,
     ),
     Excuse(
-        "a dict grows, with far more than 25,000 entries in a worker",
+        "a dict grows, or its keys are listed, with far more than 25,000 entries in a worker",
         Reason.INDIVISIBLE,
-        ("entries 250000: it leaves", "expiry 250000: all entries expire"),
+        (
+            "entries 250000: it leaves",
+            "entries 250000: a stop beside a peer",
+            "expiry 250000: all entries expire",
+            "timers 250000: a scan after at_all",
+            "timers 250000: a peer joins",
+            "timers 250000: it leaves",
+            "timers 250000: stop",
+            "cache 250000: loads",
+        ),
     ),
     Excuse(
         "encoding and decoding large arguments and results",
@@ -65,9 +74,9 @@ EXCUSES = (
         ("topics *: a burst arrives",),
     ),
     Excuse(
-        "`Presence.who`, and the first item of `changes`",
+        "`Presence.who`",
         Reason.RESULT,
-        ("presence *: who", "presence *: changes begins"),
+        ("presence *: who",),
     ),
     Excuse(
         "the first `find` of many records",

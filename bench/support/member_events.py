@@ -42,7 +42,7 @@ def serf_pool() -> bytes:
     return packets.push_pull(MEMBERS, metas=tags, versions=packets.SERF_VSN)
 
 
-def _alive(number: int, incarnation: int, tags: dict[str, str], **more: int) -> bytes:
+def _alive(number: int, incarnation: int, tags: dict[str, str], **more: object) -> bytes:
     body = {
         "Incarnation": incarnation,
         "Node": packets.member(number),
@@ -103,13 +103,15 @@ def failures(start: Start) -> float:
 
 def python_members(start: Start, feature: str) -> float:
     """Members with default settings and a tag of their own join, change their tags, and fail.
-    Beside topics they have `topics=None`, and beside an app they run another app."""
+    A host has eight. Beside topics they have `topics=None`, and beside an app they run another."""
     names = _DEFAULT.split() + ["topics", "lazy_topics"] * (feature == "topics")
     tags = {CHANNELS: channel_digest("other")} if feature == "app" else {}
 
     def alive(incarnation: int, number: int) -> bytes:
         own = {"id": str(number)} | tags
-        return _alive(number, incarnation, own, Can=sum(map(capability_bit, names)), Run=number)
+        host = bytes([127, 64, *(number // 8).to_bytes(2)])
+        can = sum(map(capability_bit, names))
+        return _alive(number, incarnation, own, Addr=host, Can=can, Run=number)
 
     with lab.running(node := start()):
         claims = partial(alive, 1), partial(alive, 2), _dead

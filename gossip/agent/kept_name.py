@@ -18,7 +18,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
-from hashlib import sha256
 from pathlib import Path, PurePath
 
 import gossip
@@ -36,12 +35,11 @@ def with_kept_name(config: gossip.Config, data_dir: str | PurePath | None) -> go
     """Returns the configuration with the agent's name, unless the user has given one."""
     if not data_dir or config.name is not None or os.environ.get("GOSSIP_NAME", "").strip():
         return config
-    path = _path_in(data_dir)
-    if saved := _read(path):
+    if saved := _read(_path_in(data_dir)):
         return replace(config, name=saved)
     name = NameWithSuffix(socket.gethostname())
-    # Two agents of a machine differ in their folders. This also serves if the disk is full.
-    name.suffix = sha256(os.fsencode(path.absolute())).hexdigest()[:_SUFFIX_DIGITS]
+    # Not from the folder's path: containers that share the host's name may each have `/data`.
+    name.suffix = os.urandom(_SUFFIX_DIGITS // 2).hex()
     return replace(config, name=name)
 
 

@@ -47,9 +47,10 @@ async def test_the_name_lasts_beside_a_worker_and_without_it(tmp_path, caplog):
 
 
 @pytest.mark.sockets(runs=1)
-async def test_it_is_the_host_name_on_the_bind_port_and_differs_between_folders(tmp_path):
+async def test_it_is_the_host_name_on_the_bind_port_and_differs_between_new_agents(tmp_path):
+    """Their folders have the same path, as in containers."""
     config = gossip.NodeConfig(**SERF | {"bind": f"{own_loopback()}:7946-7950"})
-    a, b, c = (gossip.Node.from_config(with_kept_name(config, f"{tmp_path}/{n}")) for n in "abc")
+    a, b, c = (gossip.Node.from_config(with_kept_name(config, tmp_path)) for _ in range(3))
     async with a, b, c:
         assert a.name == HOST
         assert len({a.name, b.name, c.name, f"{HOST}-7947", f"{HOST}-7948"}) == 5

@@ -32,5 +32,4 @@ def write(folder, packages):
 
 
 def check(folder, packages):
-    """The folder has another path now, so only its file can give the agent the same name."""
     assert name_of_agent(folder, packages) == (folder / "expected").read_text()

@@ -18,7 +18,7 @@ from typing import Any, TypeAlias
 import psycopg
 
 from gossip._io import gevent_compat
-from gossip._store.rows import Unreachable
+from gossip._store.rows import StoreError, Unreachable
 
 Settings: TypeAlias = dict[str, Any]
 Connect: TypeAlias = Callable[[Settings], psycopg.Connection[Any]]
@@ -33,19 +33,20 @@ _IS_WRITABLE = _IS_PRIMARY + b" AND current_setting('transaction_read_only') = '
 def connect_to_primary(connect: Connect, settings: Settings) -> psycopg.Connection[Any]:
     """Tries libpq's choice, and then each host by itself. A single host gets no query.
 
-    If none is the primary, raises the first error, in which libpq names all hosts.
+    If none is the primary, raises the first refusal, as of a password. Without one, it raises the
+    first error, in which libpq names all hosts.
     """
     if not (hosts := _listed_hosts(settings)):
         return connect(settings)
     settings = {"target_session_attrs": "read-write"} | settings
     query = _IS_WRITABLE if settings["target_session_attrs"] == "read-write" else _IS_PRIMARY
-    try:
-        return _confirmed(connect(settings), query)
-    except Unreachable:
-        for host in hosts:
-            with suppress(Unreachable):
-                return _confirmed(connect(settings | host | {"target_session_attrs": "any"}), query)
-        raise
+    errors = []
+    for choice in {}, *(host | {"target_session_attrs": "any"} for host in hosts):
+        try:
+            return _confirmed(connect(settings | choice), query)
+        except StoreError as error:
+            errors.append(error)
+    raise next((each for each in errors if not isinstance(each, Unreachable)), errors[0])
 
 
 def _listed_hosts(settings: Settings) -> list[Settings]:

@@ -69,6 +69,18 @@ async def test_a_worker_that_only_reads_finds_the_new_primary_behind_a_pooler(ch
         assert new.sql("SELECT count(*) FROM gossip_store WHERE key = 'after'") == "1"
 
 
+def test_a_host_that_refuses_the_password_does_not_end_the_search(postgres, monkeypatch):
+    monkeypatch.setattr(postgres_hosts, "CONNECT_SECONDS", 3)
+    with Postgres() as old, PgBouncer(old) as pooler, Postgres() as other:
+        other.sql("ALTER ROLE postgres PASSWORD 'another'")
+        PostgreSQL(url_of(pooler.port), False).close()  # from now on, it greets as a primary
+        old.crash()
+        with closing(PostgreSQL(url_of(pooler.port, other.port, postgres.port), False)) as found:
+            assert found._db.info.port == postgres.port
+        with pytest.raises(StoreError, match="authentication failed"):
+            PostgreSQL(url_of(pooler.port, other.port), False)
+
+
 def test_a_list_in_the_variables_may_begin_with_a_standby(postgres, monkeypatch):
     with Postgres(primary=postgres) as standby:
         monkeypatch.setenv("PGHOST", "127.0.0.1,127.0.0.1")

@@ -211,9 +211,6 @@ async def catalog(stage: Stage) -> None:
         request()
     async with stage.step("then a request with a key"):
         request("b")
-    async with stage.step("the first register with an HTTP check"):
-        check = gossip.catalog.HTTP(f"http://{stage.node.address}/", interval=3600)
-        await result(services.register("own", port=80, check=check))
     async with stage.step("find of all"):
         services.find("web")
     async with stage.step("their member crashes", rest=0.3):
@@ -221,4 +218,7 @@ async def catalog(stage: Stage) -> None:
         await stage.until(lambda: len(stage.node.alive()) == 1)
         await stage.sleep(0.5)
         request()
+    async with stage.step("the first register with an HTTP check"):
+        check = gossip.catalog.HTTP(f"http://{stage.node.address}/", interval=3600)
+        await result(services.register("own", port=80, check=check))
     await stage.stop()

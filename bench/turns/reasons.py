@@ -89,6 +89,11 @@ EXCUSES = (
         ("members *: the first list of all",),
     ),
     Excuse(
+        "joining the response of a large scrape",
+        Reason.RESULT,
+        ("fastapi 100: the first scrape", "fastapi 100: a scrape"),
+    ),
+    Excuse(
         "an agent's response with all instances of a service",
         Reason.RESULT,
         ("agent *: all instances by HTTP",),

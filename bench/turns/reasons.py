@@ -50,6 +50,11 @@ EXCUSES = (
         is_gil=True,
     ),
     Excuse(
+        "the ordered dict of a cache grows",
+        Reason.INDIVISIBLE,
+        ("cache 25000: loads", "cache 250000: loads"),
+    ),
+    Excuse(
         "a dict grows, or its keys are listed, with far more than 25,000 entries in a worker",
         Reason.INDIVISIBLE,
         (
@@ -60,7 +65,6 @@ EXCUSES = (
             "timers 250000: a peer joins",
             "timers 250000: it leaves",
             "timers 250000: stop",
-            "cache 250000: loads",
         ),
     ),
     Excuse(

@@ -127,7 +127,8 @@ async def test_callbacks_get_the_same_slices(loop):
     assert (await loop.run(done.wait(), host=lambda turn: 10))[3] == about(5)
 
 
-async def test_the_values_of_a_dropped_dict_are_freed_in_slices(loop):
+@pytest.mark.parametrize("collect", [list, lambda values: dict(enumerate(values))])
+async def test_dropped_values_are_freed_in_slices(loop, collect):
     class Value:
         def __del__(self):
             loop.spend()
@@ -136,7 +137,7 @@ async def test_the_values_of_a_dropped_dict_are_freed_in_slices(loop):
         while values:
             await asyncio.sleep(0)
 
-    values = {number: Value() for number in range(500)}
+    values = collect(Value() for _ in range(500))
     free_in_slices(values)
     assert len(values) > 400
     assert max(await loop.run(until_empty())) == about(0.5)

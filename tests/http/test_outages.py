@@ -34,7 +34,7 @@ async def test_a_frozen_worker_is_a_problem_also_after_the_agents_restart(monkey
         await running.freeze(frozen)
         await running.start_agent()
         found = (await running.verdict())["headline"]
-        assert [found[it] for it in ("kind", "name", "well", "all")] == ["app", "shop", 1, 2]
+        assert [*map(found.get, ("kind", "name", "well", "all"))] == ["app", "shop", 1, 2], found
         rows = [
             ("blocked", frozen.name, frozen.child.pid),
             ("serving", other.name, other.child.pid),

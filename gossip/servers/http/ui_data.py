@@ -126,7 +126,7 @@ class UIData:
             services=self._state.rows("services"),
             nodes=self._state.rows("nodes"),
             apps=apps,
-            lost={to_jsonable(name): round(it.at + booted) for name, it in roster.lost.items()},
+            lost={to_jsonable(name): int(it.at + booted) for name, it in roster.lost.items()},
             findings=checked.get("findings", []),
             checked_at=checked_at,
             error=doctor.result.get("error", ""),

@@ -47,7 +47,7 @@ class MoveChecks:
             self._has_skipped = True
         elif users == 1 or users == 1 + self._tasks.get(key, 0):
             if value is _MISSING:
-                size = self._check_aliases(key)
+                size = self._check_aliases(key) if is_new else 0
             else:
                 size = self._check(key, argument, value)
             debt = self._debt + size - limits.CHECK_BYTES_PER_CALL

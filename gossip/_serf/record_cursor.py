@@ -79,6 +79,11 @@ class _Listing:
             return tuple(chain(*self._parts, self._changed()))
         return None
 
+    def free_some(self) -> bool:
+        """Returns whether more is left. This may hold the last references to the records."""
+        del self._listed[-SORTED_AT_ONCE:], self._parts[-1:]
+        return bool(self._listed or self._parts)
+
     def _merge_up_to(self, limit: int) -> None:
         part: list[Record] = []
         for run in self._runs:
@@ -115,7 +120,7 @@ class Cursor:
         self._position: tuple[Any, ...] = _START
         self._is_behind = False  # whether the last batch has left changes unread
         self._listing: _Listing | None = _Listing()  # None unless a snapshot is due
-        self._spent: _Listing | None = None  # freeing it takes long, so the next step does that
+        self._spent: _Listing | None = None  # that of the last snapshot, until it is freed
 
     @property
     def index(self) -> int:
@@ -125,7 +130,6 @@ class Cursor:
 
     def _read(self) -> list[Record | RecordDeleted]:
         """Reads a batch. A cursor that is too far behind starts again with a snapshot."""
-        self._spent = None
         found = self._records().changes(
             self.prefix, self._shared, *self._position, values_only=True, objects=True
         )
@@ -144,7 +148,10 @@ class Cursor:
         """Returns the next batch of changes: [] if there are no more, None if the caller should
         call again. The first result is a `RecordsSnapshot`."""
         if self._listing is None:
-            return [*map(_change_of, self._read())] or (None if self._is_behind else [])
+            if self._spent is not None and not self._spent.free_some():
+                self._spent = None
+            changes = [*map(_change_of, self._read())]
+            return changes or (None if self._is_behind or self._spent else [])
         listing = self._extend_listing()
         if self._is_behind or (records := listing.sort_some()) is None:
             return None
@@ -163,6 +170,7 @@ class Cursor:
                 yield from map(_change_of, self._read())
             else:
                 yield from self.look() or ()
+                self._spent = None
             if self._listing is None and (self.index >= index or not self._is_behind):
                 return
             yield None

@@ -93,6 +93,7 @@ async def test_no_step_of_a_snapshot_sorts_all_records(monkeypatch):
             steps.append(len(looked_at))
         assert len(found[0].records) == 8000
         assert max(steps) < 2 * record_cursor.SORTED_AT_ONCE
+        assert len([*iter(cursor.look, [])]) >= 7  # nor does one step free them all
 
 
 @pytest.mark.parametrize("read", [anext, lambda watch: watch.get(timeout=0)])

@@ -92,7 +92,11 @@ class TargetBuilder:
                 else:
                     by_address.pop(address, None)
             yield
-            self.targets = Targets(by_address)
+            targets = Targets(by_address)
+            if self.targets.usable.known_seeds:  # the next request with a key need not wait
+                yield
+                targets.usable.seeds()
+            self.targets = targets
         self.size_of_update = 0
 
     def _put(self, address: Address, instance: Instance) -> None:

@@ -87,7 +87,7 @@ def test_a_published_figure_cannot_fall_to_two_thirds(figure):
 
 def test_only_counts_memory_the_core_and_the_readme_have_gates():
     for name, figure in DECLARED.items():
-        is_core = name.startswith(("throughput_", "core_", "round_", "tick_"))
+        is_core = name.startswith(("throughput_", "core_", "round_", "tick_", "reader_"))
         decides = not figure.timed or is_core or figure.published is not None
         assert decides == bool(figure.gate or figure.is_count), name
         assert decides or not figure.target, name

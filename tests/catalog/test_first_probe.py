@@ -1,4 +1,4 @@
-"""A check's registration does the slow work, so that its first probe blocks no event loop."""
+"""A check's registration, or a thread, does the slow work, so that no probe blocks the loop."""
 
 import asyncio
 import ssl
@@ -36,7 +36,7 @@ asyncio.run(main())
 @pytest.mark.parametrize(
     ("library", "check"),
     [
-        ("aiohttp", "HTTP(f'https://{address}/')"),
+        ("aiohttp", "HTTP(f'https://{address}/', verify=False)"),
         ("h2", "GRPC(address, tls=True)"),
         pytest.param("h2", "H2Ping(address)", marks=pytest.mark.slow),
     ],
@@ -45,6 +45,35 @@ def test_the_first_probe_loads_no_library_and_no_ca(library, check):
     pytest.importorskip(library)
     command = [sys.executable, "-c", PROGRAM.format(check=check)]
     assert subprocess.check_output(command, text=True, timeout=60) == ""
+
+
+MANY_CHECKS = """
+import asyncio, ssl, threading
+import aiohttp, gossip
+from gossip.catalog import HTTP, Services, check_cas
+
+def note(what):
+    print(what, "on the loop" if threading.current_thread() is threading.main_thread() else "aside")
+
+async def main():
+    probed = asyncio.Event()
+    target = await asyncio.start_server(lambda _, it: (probed.set(), it.close()), "127.0.0.1")
+    check = HTTP("https://127.0.0.1:%d/" % target.sockets[0].getsockname()[1], interval=1)
+    ssl.SSLContext.load_default_certs = lambda *_: note("load")
+    check_cas.ca_file_versions = lambda: note("look") or ()
+    async with gossip.Node(bind="127.0.0.1:0", state=True) as node, Services(node) as services:
+        for number in range(5):
+            await services.register(f"web-{number}", port=80, check=check)
+        await probed.wait()
+
+asyncio.run(main())
+"""
+
+
+def test_http_checks_load_the_cas_once_and_in_a_thread():
+    pytest.importorskip("aiohttp")
+    output = subprocess.check_output([sys.executable, "-c", MANY_CHECKS], text=True, timeout=60)
+    assert output.splitlines() == ["look aside", "load aside", "look on the loop"]
 
 
 LATE_CA = """

@@ -1,5 +1,7 @@
 """A row of SQLModel that has arrived never claims to have no related rows when it may have some."""
 
+import copy
+import pickle
 from types import SimpleNamespace
 
 import pytest
@@ -67,7 +69,7 @@ def test_reading_a_relationship_that_was_not_sent_raises(db, is_loaded, caplog):
         sent(shelf).books.append(db.Book(id=3))
     with db.refuses("Book.shelf"):
         assert sent(book).shelf
-    assert not caplog.records
+    assert ("the relationship Shelf.books is not sent" in caplog.text) == is_loaded
 
 
 def test_it_still_raises_after_the_row_was_passed_on_or_got_a_child(db):
@@ -76,6 +78,17 @@ def test_it_still_raises_after_the_row_was_passed_on_or_got_a_child(db):
     with db.refuses("Shelf.books"):
         assert shelf.books
     assert shelf.model_dump() == {"id": 1, "room": "hall"}
+
+
+def test_a_pickle_names_nothing_of_the_library_and_its_row_still_raises(db, monkeypatch):
+    db.Shelf.__qualname__ = "Shelf"  # pickle looks a class up in its module
+    monkeypatch.setitem(globals(), "Shelf", db.Shelf)
+    shelf = sent(db.session.get(db.Shelf, 1))
+    data = pickle.dumps(shelf)
+    assert b"gossip" not in data
+    for each in pickle.loads(data), copy.deepcopy(shelf), shelf:
+        with db.refuses("Shelf.books"):
+            assert each.books
 
 
 def test_a_relationship_that_is_known_to_be_empty_stays_readable(db):

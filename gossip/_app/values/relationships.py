@@ -11,6 +11,8 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any
 
+_UNSENT = "unsent_relationships"  # in the pickles of users, so it must not change
+
 
 def names_in(kind: type) -> list[str]:
     return [*getattr(kind, "__sqlmodel_relationships__", ())]
@@ -27,7 +29,32 @@ def may_have_rows(row: Any, name: str) -> bool:
 def make_unreadable(row: Any, names: Iterable[str]) -> None:
     """The row stays transient: `session.add` would skip the INSERT of a detached one."""
     if (state := _state_of(row)) is not None:
-        state.callables = {name: partial(_load, name) for name in names}
+        _set_loaders(state, names)
+
+
+def watch_pickles(kind: type) -> None:
+    """A pickle gets only the names, so that a process without this module can load it."""
+    from sqlalchemy import event
+
+    if not event.contains(kind, "pickle", _on_pickle):
+        event.listen(kind, "pickle", _on_pickle, raw=True)
+        event.listen(kind, "unpickle", _on_unpickle, raw=True)
+
+
+def _on_pickle(state: Any, pickled: dict[str, Any]) -> None:
+    loaders = dict(pickled.get("callables", ()))
+    if names := [name for name, each in loaders.items() if getattr(each, "func", None) is _load]:
+        pickled["callables"] = {name: loaders[name] for name in loaders.keys() - names}
+        pickled[_UNSENT] = names
+
+
+def _on_unpickle(state: Any, pickled: dict[str, Any]) -> None:
+    if _UNSENT in pickled:
+        _set_loaders(state, pickled[_UNSENT])
+
+
+def _set_loaders(state: Any, names: Iterable[str]) -> None:
+    state.callables = dict(state.callables) | {name: partial(_load, name) for name in names}
 
 
 def _state_of(row: Any) -> Any:

@@ -3,15 +3,17 @@
 import asyncio
 import inspect
 import signal
+import sys
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from itertools import count
 
 import pytest
 
 import gossip
 from gossip._runtime import signal_reentrancy
-from gossip.catalog import Services
+from gossip.catalog import Intentions, Services
 from tests.support.nodes import SECONDS_MAX, blocking_node, next_of, node, serf_node
 from tests.support.waiting import until
 
@@ -59,6 +61,25 @@ def handling(number, handler):
         yield
     finally:
         signal.signal(number, before)
+
+
+@contextmanager
+def interrupting_the_catalog(handler):
+    """Runs a signal handler before each line of that package."""
+
+    def trace(frame, *_):
+        if not frame.f_globals.get("__name__", "").startswith("gossip.catalog"):
+            return None
+        signal.raise_signal(signal.SIGUSR1)
+        return trace
+
+    before = sys.gettrace()
+    with handling(signal.SIGUSR1, lambda *_: handler()):
+        sys.settrace(trace)
+        try:
+            yield
+        finally:
+            sys.settrace(before)
 
 
 async def test_a_read_never_searches_the_stack_and_a_change_once(searches):
@@ -113,6 +134,44 @@ async def test_a_handler_may_not_apply_changes_to_the_catalog():
             ):
                 signal.raise_signal(signal.SIGUSR1)
             assert len(services.look().hosts()) == 1
+
+
+@pytest.mark.parametrize("lookup", ["find", "pick"])
+async def test_a_lookup_in_a_handler_leaves_no_stale_result_behind(lookup):
+    def port():
+        found = getattr(services, lookup)("web")
+        return (found[0] if lookup == "find" else found).port
+
+    def handler():
+        with suppress(gossip.StateError):
+            port()
+
+    async with serf_node("a", state=True) as a, Services(a) as services:
+        await services.register("web", port=80)
+        assert port() == 80
+        with interrupting_the_catalog(handler):
+            await services.register("web", port=81)
+            services.look()
+        assert port() == 81
+
+
+async def test_a_handler_reads_intentions_while_the_interrupted_code_does():
+    async with serf_node("a", state=True) as a:
+        intentions, seen = Intentions(a), []
+
+        def handler():
+            if next(lines) == line:
+                seen.append(intentions.allows("web", "db"))
+
+        for line in count():
+            lines, allowed = count(), line % 2 == 0
+            intentions.set("web", "db", allowed=allowed)
+            with interrupting_the_catalog(handler):
+                assert intentions.allows("web", "db") is allowed
+            if not seen:
+                break
+            assert seen.pop() is intentions.allows("web", "db") is allowed
+        assert line > 10
 
 
 @pytest.mark.slow

@@ -37,6 +37,10 @@ class SlicedWork:
         while self.step():
             pass
 
+    def advance(self, steps: int) -> None:
+        while steps and self.step():
+            steps -= 1
+
     def start(self) -> None:
         """Leaves the rest to a task, which outlives a cancelled caller."""
         if self._task is None and not self.is_done:

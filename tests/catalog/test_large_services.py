@@ -8,7 +8,7 @@ import pytest
 
 import gossip
 from gossip._io import slices
-from gossip.catalog import Balancer, Services
+from gossip.catalog import TTL, Balancer, Services
 from gossip.catalog.records import (
     CHECK,
     SERVICE,
@@ -18,6 +18,7 @@ from gossip.catalog.records import (
     write_check,
     write_service,
 )
+from gossip.catalog.routing.sample import Sample
 from gossip.catalog.routing.targets import Query
 from gossip.catalog.snapshot import build_catalog
 from tests.support.call_counts import python_calls
@@ -111,6 +112,77 @@ async def test_the_first_request_prefers_the_only_instance_with_a_weight():
     async with large_service(weights=(0, 0)) as a:
         put(a.node, 7)
         assert port_of(a) == 1007
+
+
+async def test_first_requests_go_to_a_heavy_instance_by_its_weight():
+    async with large_service() as a:
+        put(a.node, 0, weights=(65535, 1))  # 99.4 % of the weight
+        samples = [Sample(a.find("web"), set()).targets_for(None) for _ in range(20)]
+        assert sum(1000 in {each.address.port for each in it or ()} for it in samples) >= 15
+
+
+async def test_a_burst_of_first_requests_is_spread_over_all_instances():
+    async with large_service() as a:
+        assert len({port_of(a) for _ in range(2 * SIZE)}) > SIZE / 2
+
+
+@pytest.mark.parametrize("choose", [port_of, lambda found: found.pick("web").port])
+async def test_a_burst_of_requests_learns_of_a_large_change_without_a_pause(choose):
+    async with large_service() as a:
+        choose(a)
+        await at_rest(a)
+        for number in range(SIZE):
+            put(a.node, number, port=5000 + number)
+        assert min([choose(a) for _ in range(SIZE)][SIZE // 3 :]) >= 5000
+
+
+@pytest.mark.parametrize("choose", [port_of, lambda found: found.pick("web").port])
+@pytest.mark.parametrize("change", ["register", "deregister", "maintain", "resume", "report"])
+async def test_the_next_request_has_each_change_that_the_program_has_made(choose, change):
+    async with services("a") as a:
+        ids = [str(number) for number in range(100)]
+        for id in ids:
+            await a.register("web", id=id, port=1, check=TTL(3600), weights=(65535, 1))
+            a.report(id)
+        await a.register("web", id="other", port=2)
+        for id in ids * (change == "resume"):
+            await a.maintain(id)
+        await at_rest(a)
+        choose(a)
+        await at_rest(a)
+        for id in ids:
+            match change:
+                case "register":
+                    await a.register("web", id=id, port=2, replace_checks=True)
+                case "deregister":
+                    await a.deregister(id)
+                case "maintain" | "resume":
+                    await a.maintain(id, enable=change == "maintain")
+                case "report":
+                    a.report(id, Health.CRITICAL)
+        assert choose(a) == (1 if change == "resume" else 2)
+
+
+async def test_the_next_request_knows_that_the_program_has_put_its_node_into_maintenance():
+    async with large_service() as a:
+        port_of(a)
+        await at_rest(a)
+        await a.maintain()
+        with pytest.raises(gossip.UnavailableError):
+            port_of(a)
+        assert a.pick("web") is None
+
+
+async def test_a_change_starts_no_task_for_the_tag_of_each_shard():
+    async with services("a") as a:
+        for number in range(100):
+            put(a.node, number, tags=(f"shard-{number}",))
+        for number in range(100):
+            port_of(a, tag=f"shard-{number}")
+        await at_rest(a)
+        put(a.node, 7, port=80, tags=("shard-7",))
+        assert port_of(a, tag="shard-7") == 80
+        assert len(a._parts.tracker.tasks) < 10
 
 
 async def test_the_next_request_has_a_small_change_and_looks_at_no_other_instance():

@@ -35,13 +35,26 @@ class Sample:
         if key is not None:
             added = self._add(heaviest_of(xxh3_64_digest(key), self._all_seeds(), SAMPLE_SIZE))
         elif not self._chosen:
-            size = len(self._instances)
-            added = self._add(rng.sample(range(size), min(size, SAMPLE_SIZE)))
+            among = self._of_one_weight()
+            drawn = rng.sample(among, min(len(among), SAMPLE_SIZE))
+            if len(drawn) < USABLE_MIN:  # for the later attempts
+                size = len(self._instances)
+                drawn += rng.sample(range(size), min(size, USABLE_MIN))
+            added = self._add(drawn)
         else:
             added = {*self._builder.targets.by_address}
         targets = self._builder.targets
         usable = sum(each.address in added for each in targets.usable.targets)
         return targets if usable >= USABLE_MIN and not self._builder.uses_fallback else None
+
+    def _of_one_weight(self) -> Sequence[int]:
+        """The positions of the instances with a weight that is drawn by its share of the requests.
+        A sample of all instances would mostly lack the few heavy ones."""
+        weights = [each.service.weights[0] for each in self._instances]
+        if len({*weights}) <= 1:
+            return range(len(weights))
+        [drawn] = rng.choices(weights, weights)
+        return [at for at, weight in enumerate(weights) if weight == drawn]
 
     def _all_seeds(self) -> bytes:
         if not self._seeds:

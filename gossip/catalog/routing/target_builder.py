@@ -49,6 +49,10 @@ class TargetBuilder:
         self._counts: Counter[_Kind] = Counter()
         self._weights: dict[_Kind, int] = {}
 
+    def size(self) -> int:
+        """The number of instances behind the targets."""
+        return self._counts.total()
+
     @property
     def uses_fallback(self) -> bool:
         """Whether an instance gets requests only for lack of better ones."""

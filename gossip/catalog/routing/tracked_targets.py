@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from gossip import _internal
-from gossip.catalog.routing.sample import Sample
+from gossip.catalog.routing.sample import SAMPLE_SIZE, Sample
 from gossip.catalog.routing.target_builder import TargetBuilder, with_tag
 from gossip.catalog.routing.targets import Query, Targets
 from gossip.catalog.sliced_work import SlicedWork
 from gossip.catalog.table import Catalog, of_service
-from gossip.catalog.tracker import INSTANCES_AT_ONCE, CatalogTracker
+from gossip.catalog.tracker import INSTANCES_AT_ONCE, INSTANCES_SHARE, CatalogTracker
 
 
 class TrackedTargets:
@@ -38,10 +38,18 @@ class TrackedTargets:
         self._work: SlicedWork | None = None
         self._sample: Sample | None = None
         self._was_provisional = False
+        self._published = -1  # the index of the records that the targets include
+        self.own_change = -1  # like that of the tracker, but for this service
 
     @property
     def targets(self) -> Targets:
         return self._builder.targets
+
+    def is_worth_updating(self) -> bool:
+        """Each update passes over the whole service, which may have a tag for each shard. The few
+        targets of such a tag can be built when a request needs them."""
+        is_updating = self._work is not None and not self._work.is_done
+        return is_updating or self.query.tag is None or self._builder.size() > SAMPLE_SIZE
 
     def update_soon(self) -> None:
         """Call this at each change, so that provisional targets are never old."""
@@ -62,8 +70,14 @@ class TrackedTargets:
         if work := self._pending_work():
             work.finish()
 
-    def provisional(self, key: bytes | None) -> Targets | None:
-        """Returns None rather than targets that would refuse the request."""
+    def provisional(self, key: bytes | None, *, does_share: bool) -> Targets | None:
+        """Returns None rather than targets that would refuse the request, or that lack a change by
+        this program."""
+        if does_share and (work := self._pending_work()):
+            work.advance(INSTANCES_SHARE)
+            work.start()
+        if self._published < self.own_change and (self.targets.usable.targets or self._sample):
+            return None
         if self.targets.usable.targets or self.update_if_little():
             found = self.targets if self.targets.usable.targets else None
         else:
@@ -91,10 +105,10 @@ class TrackedTargets:
         while self._is_outdated():
             while catalog.has_unbuilt(more_than=INSTANCES_AT_ONCE) and catalog.build_one():
                 yield
-            self._index = catalog.index_of(self.topic)
+            self._index, published = catalog.index_of(self.topic), self._tracker.published
             instances, suspects = catalog.instances(self.topic), frozenset(self._tracker.suspects)
             yield
             yield from self._builder.update(instances, suspects, catalog.with_master)
             was_provisional, self._was_provisional = self._was_provisional, False
-            self._sample = None
+            self._sample, self._published = None, published
             self._on_update(self, was_provisional)

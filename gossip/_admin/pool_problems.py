@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import gossip
 from gossip import _internal
-from gossip._admin.roster import Roster
+from gossip._admin.roster import Roster, is_isolated
 from gossip._admin.why import format_time
 from gossip._io.tcp_probe import probe_tcp
 from gossip._util.problem_codes import Scope, has_scope
@@ -92,7 +92,7 @@ def _member_problems(node: gossip.Node, roster: Roster, now: float) -> Iterator[
     times = {name: crash.at for name, crash in roster.lost.items()}
     times |= {member.name: member.since for member in members if member.status == "failed"}
     failed = sorted(times, key=times.__getitem__, reverse=True)
-    if node.isolated and not any(each.is_blocked for each in roster.asked):
+    if is_isolated(node, roster.replaced) and not any(each.is_blocked for each in roster.asked):
         text = "no other member answers: this machine is cut off, or all others are down"
         yield gossip.Problem(now, "members", failed[0] if failed else "", text)
     elif failed:
@@ -105,7 +105,8 @@ def _member_problems(node: gossip.Node, roster: Roster, now: float) -> Iterator[
         if (known := node.member(failed[0])) and known.status == "failed":
             yield gossip.Problem(at, "members", failed[0], text, len(failed))
         else:  # `gossip why` knows nothing of it here
-            yield gossip.Problem(at, "members", "", f"{text}: see gossip app", len(failed))
+            text += ": see gossip app; if they are gone for good: gossip app NAME --dismiss"
+            yield gossip.Problem(at, "members", "", text, len(failed))
 
 
 def _descriptor_problems(now: float) -> Iterator[gossip.Problem]:

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from shlex import quote
 from typing import Protocol
 
+import gossip
 from gossip._admin import limits
 from gossip._admin.app_health import is_down
 from gossip._admin.workers import Worker, app_digests, served_digests
@@ -58,6 +59,14 @@ class Roster:
     problems: dict[str, list[Problem]] = field(default_factory=dict)
 
 
+def is_isolated(node: gossip.Node, replaced: Collection[str]) -> bool:
+    """A node whose other members were all replaced or dismissed misses no answer."""
+    if not (node.isolated and replaced):
+        return node.isolated
+    others = (it for it in node.members() if it.status != "left" and it.name != node.name)
+    return any(each.name not in replaced for each in others)
+
+
 async def find_workers(
     pool: Pool,
     chosen: Sequence[Member] | None = None,
@@ -88,7 +97,7 @@ async def find_workers(
     await _learn_failed_members(pool.log, pool.members())
     # What was learned may point to further workers: those that hang, and replacements.
     more = [it for name, it in _may_hang(pool.log, live, only).items() if name not in hanging]
-    places = {(it.app, it.address.host) for it in _unsettled(pool.log, only)}
+    places = {(it.app, it.address.host) for it in unsettled(pool.log, only)}
     successors = [
         each
         async for each in Sliced(live)
@@ -153,14 +162,15 @@ def _apps_among(apps: Iterable[str], only: str | None) -> list[str]:
     return [each for each in apps if only in (None, each)]
 
 
-def _unsettled(log: CrashLog, only: str | None) -> list[Crash]:
+def unsettled(log: CrashLog, only: str | None = None) -> list[Crash]:
+    """The oldest first."""
     crashes = (it for app in _apps_among(log.apps(), only) for it in log.of_app(app))
     return sorted((it for it in crashes if it.outcome != Outcome.SETTLED), key=lambda it: it.at)
 
 
 def _may_hang(log: CrashLog, live: Iterable[Member], only: str | None) -> dict[str, Member]:
     """The failed workers whose processes may still run."""
-    crashes = [each for each in _unsettled(log, only) if not each.has_ended]
+    crashes = [each for each in unsettled(log, only) if not each.has_ended]
     in_use = {each.address for each in live} if crashes else set()
     crashes = [each for each in crashes if each.address not in in_use]
     return {each.name: _as_member(each) for each in crashes[-limits.HANGING_MAX :]}
@@ -195,7 +205,7 @@ async def judge(log: CrashLog, members: Sequence[Member], answers: Sequence[Work
             _add_live(roster, member, by_name.get(member.name))
     for app in log.apps():
         await _settle(log, app, roster.apps.get(app, ()), blocked)
-        await _add_lost(roster, app, log.of_app(app), blocked)
+        await _add_lost(roster, log, app, blocked)
     async for member in Sliced(each for each in members if each.status is Status.FAILED):
         apps = served_digests(member)
         crashes = (it for app in apps for it in log.of_worker(app, member.name))
@@ -253,16 +263,16 @@ def _hanging(crash: Crash, blocked: Mapping[Address, Worker]) -> Worker | None:
 
 
 async def _add_lost(
-    roster: Roster, app: str, crashes: Sequence[Crash], blocked: Mapping[Address, Worker]
+    roster: Roster, log: CrashLog, app: str, blocked: Mapping[Address, Worker]
 ) -> None:
     """An app that is down keeps its failed workers, and one that runs does so for a while. One that
     was stopped has none."""
-    unsettled = {each.name: each for each in crashes if each.outcome is not Outcome.SETTLED}
+    by_name = {it.name: it for it in log.of_app(app) if it.outcome is not Outcome.SETTLED}
     live = roster.apps.get(app, ())
     runs = any(each.status_in(app) not in ("client", "starting") for each in live)
-    was_stopped = not runs and all(it.outcome is not Outcome.OPEN for it in unsettled.values())
-    since = time.monotonic() - limits.FAILED_WARNS_SECONDS
-    async for crash in Sliced(unsettled.values()):
+    was_stopped = not runs and all(it.outcome is not Outcome.OPEN for it in by_name.values())
+    since = time.monotonic() - min(limits.FAILED_WARNS_SECONDS, log.reconnect_timeout)
+    async for crash in Sliced(by_name.values()):
         hanging = _hanging(crash, blocked)
         if hanging is None and (was_stopped or (runs and crash.at < since)):
             continue

@@ -146,13 +146,15 @@ class CrashLog:
     """The crashes that a node has seen, or has heard of.
 
     Attributes:
+        reconnect_timeout: for how long its node misses a failed member.
         names: the names of apps, by digest, as far as they are known.
         version: grows with each change.
         on_change: is called after each change.
     """
 
-    def __init__(self, started: float = inf) -> None:
+    def __init__(self, started: float = inf, reconnect_timeout: float = inf) -> None:
         """started: from when on the log gets the events of members."""
+        self.reconnect_timeout = reconnect_timeout
         self.names: dict[str, str] = {}
         self.version = 0
         self.on_change: Callable[[], object] = lambda: None
@@ -207,11 +209,12 @@ class CrashLog:
 
     def _settle_replaced(self, app: str, member: Member, began: float) -> None:
         """A worker that ends can no longer say that it has replaced others. To a node that has
-        started after a crash, every worker looks newer than that."""
+        started after a crash, every worker looks newer than that. A process that may only hang is
+        left to those who can ask it."""
         host = member.address.host
         names = self._apps[app].names_at.get(host, ()) if app in self._apps else ()
         for each in [it for name in names for it in self.of_worker(app, name)]:
-            if each.address.host == host and self._started < each.at < began:
+            if each.has_ended and each.address.host == host and self._started < each.at < began:
                 self.settle(each)
 
     # What others say.
@@ -265,10 +268,11 @@ class CrashLog:
         return self._workers[name].pid if name in self._workers else None
 
     def latest(self) -> list[Crash]:
-        """Those that are reported and stored: of each app the last ones, and the last open ones."""
+        """Those that are reported and stored: of each app the last ones, and the last that are not
+        settled, with open ones first."""
         found: dict[Crash, None] = {}
         for crashes in map(self.of_app, self._apps):
-            still_open = [each for each in crashes if each.outcome is Outcome.OPEN]
-            for some in still_open, crashes:
+            unsettled = [each for each in crashes if each.outcome is not Outcome.SETTLED]
+            for some in sorted(unsettled, key=lambda each: -each.outcome), crashes:
                 found |= dict.fromkeys(some[-CRASHES_REPORTED_MAX:])
         return [*found]

@@ -45,4 +45,4 @@ the oldest goes unnoticed at this node."""
 
 CRASHES_REPORTED_MAX: Final = 32
 """How many of an app's latest crashes a node reports and an agent stores, and how many of those
-that are still open. Beyond it: others do not learn of the earlier ones."""
+that are not settled. Beyond it: others do not learn of the earlier ones."""

@@ -18,6 +18,7 @@ from gossip.agent.components.http import HTTPComponent
 from gossip.agent.components.keys_and_tags import KeysComponent, TagsComponent
 from gossip.agent.components.kubernetes import KubernetesSyncComponent, KubernetesWatchComponent
 from gossip.agent.components.metrics import MetricsComponent
+from gossip.agent.components.replacements import ReplacementsComponent
 from gossip.agent.components.rpc import RpcComponent
 from gossip.agent.components.tags_file import TagsFileComponent
 from gossip.agent.components.wan_gateway import GatewayComponent
@@ -39,6 +40,7 @@ INNER_COMPONENTS: tuple[type[Component], ...] = (
     TagsComponent,
     TagsFileComponent,
     CrashFileComponent,
+    ReplacementsComponent,
     RememberedMembersComponent,
     MetricsComponent,
     RpcComponent,  # stops after Raft, because `gossip leave` gets its response then

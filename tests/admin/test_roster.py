@@ -153,6 +153,17 @@ async def test_a_crash_stays_history_after_its_replacement_has_ended():
         assert await pool.state() == (lost, [])
 
 
+async def test_a_newer_worker_that_stops_does_not_hide_one_that_hangs():
+    pool = Pool("a", "b")
+    pool.crash("a", has_ended=False)
+    pool.start("script")
+    pool.stop("script")
+    hanging = Worker(pool.rows["a"], error="no answer", is_blocked=True)
+    answers = [pool.answer(pool.rows["b"], "serving"), hanging]
+    roster = await judge(pool.log, [*pool.rows.values()], answers)
+    assert [each.status_in(SITE) for each in roster.apps[SITE]] == ["serving", "blocked"]
+
+
 async def test_to_a_restarted_node_the_old_workers_do_not_look_like_replacements():
     pool = Pool("a", "b", "c")
     pool.crash("a")

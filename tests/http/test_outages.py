@@ -1,9 +1,16 @@
 """What the web page, `gossip doctor` and `gossip app` say when real workers crash or hang."""
 
 import signal
+import time
 
 import pytest
 
+from gossip import Address
+from gossip._serf.crash_log import Crash, Outcome, app_digest
+from gossip.agent.component import Context
+from gossip.agent.component_list import INNER_COMPONENTS, build
+from gossip.agent.components import replacements
+from gossip.agent.settings import AgentConfig
 from gossip.catalog import TTL, Services
 from tests.http.outages import SETTINGS, site
 from tests.support.agent_process import agent
@@ -63,6 +70,52 @@ async def test_an_app_stays_down_through_the_agents_restart_until_it_is_dismisse
         assert (code, len(said["dismissed"])) == (0, 2)
         await running.start_agent()
         assert ((await running.verdict())["level"], (await running.doctor())[0]) == (None, 0)
+
+
+async def test_an_agent_whose_only_members_were_dismissed_is_not_cut_off(monkeypatch):
+    async with site(monkeypatch, has_witness=False) as running:
+        await running.kill(*[await running.start("shop") for _ in range(3)])
+        await until(lambda: running.node.isolated, 30)
+        assert ((await running.verdict())["level"], (await running.doctor())[0]) == ("FAIL", 1)
+        await running.run("app", "shop", "--dismiss")
+        assert ((await running.verdict())["level"], (await running.doctor())[0]) == (None, 0)
+
+
+@pytest.mark.parametrize("outcome", [Outcome.OPEN, Outcome.OUTLIVED])
+async def test_one_dismissal_covers_more_crashes_than_a_report_has(monkeypatch, outcome):
+    async with site(monkeypatch, has_witness=False) as running:
+        log, app = running.agent.page._admin.crashes, app_digest("shop")
+        for number in range(1, 101):
+            address, at = Address(own_loopback(), number), time.monotonic() - 200 + number
+            log.add(Crash(app, f"w{number}", address, 1, at, has_ended=True, outcome=outcome))
+        code, said = await running.run("app", "shop", "--dismiss")
+        assert (code, len(said["dismissed"])) == (0, 100)
+        assert {each.outcome for each in log.of_app(app)} == {Outcome.SETTLED}
+
+
+async def test_a_worker_that_moved_away_fails_doctor_only_until_reconnect_timeout(monkeypatch):
+    monkeypatch.setitem(SETTINGS, "reconnect_timeout", 60)
+    async with site(monkeypatch, has_witness=False) as running:
+        await running.start("shop")
+        for name, age, code in ("w1", 100, 0), ("w2", 10, 1):
+            address, at = Address(own_loopback(1), 1), time.monotonic() - age
+            crash = Crash(app_digest("shop"), name, address, 1, at, has_ended=True)
+            running.agent.page._admin.crashes.add(crash)
+            assert (await running.doctor())[0] == code
+
+
+async def test_an_agent_notes_a_replacement_although_nobody_asks_it(monkeypatch):
+    """It may be stopped before the app is, and would then call that app down."""
+    monkeypatch.setattr(replacements, "PAUSE_SECONDS", 0.1)
+    async with site(monkeypatch, has_witness=False) as running:
+        context = Context(running.node, AgentConfig())
+        kinds = [it for it in INNER_COMPONENTS if it is replacements.ReplacementsComponent]
+        [component] = build(kinds, context)
+        async with component.running():
+            await running.kill(await running.start("shop"))
+            await until(lambda: context.crashes.has_open(app_digest("shop")))
+            await running.start("shop", ports="7990-7991")
+            await until(lambda: not context.crashes.has_open(app_digest("shop")), 30)
 
 
 async def test_an_app_stays_down_when_another_takes_the_names_of_its_workers(monkeypatch):

@@ -16,7 +16,7 @@ from gossip._admin import app_view
 from gossip._admin.agent_pool import AgentPool
 from gossip._admin.connectivity import uptime_of
 from gossip._admin.context import AdminContext
-from gossip._admin.roster import ask_witnesses, judge
+from gossip._admin.roster import ask_witnesses, is_isolated, judge
 from gossip._io.cleanup_steps import close_all
 from gossip._io.randomness import rng
 from gossip._io.slices import Pace, Sliced
@@ -60,6 +60,7 @@ class UIData:
         self._has_synced = False
         self._younger: set[str] = set()  # members that have started after this agent
         self._has_met_older = False
+        self._replaced: set[str] = set()  # as of the last verdict
         self._shown_version = 0  # of the crash log
         self._shown_crashes: set[tuple[str, int]] = set()
         self._is_in_doubt = asyncio.Event()
@@ -113,10 +114,12 @@ class UIData:
         doctor, is_new = self._readings.ask("doctor", "")
         if is_new and doctor.task:
             await asyncio.wait([doctor.task], timeout=QUICK_SECONDS / 2)
-        checked, agent = doctor.result.get("value", {}), self._agent()
-        reached = self._readings.ask("reached", "")[0].result if agent["isolated"] else {}
+        checked = doctor.result.get("value", {})
         checked_at, answers = doctor.at if checked else None, doctor.memory.get("answers", ())
         roster = await judge(self._admin.crashes, self._admin.node.members(), answers)
+        self._replaced = roster.replaced
+        agent = self._agent()
+        reached = self._readings.ask("reached", "")[0].result if agent["isolated"] else {}
         apps = await app_view.overview(self._admin, roster, checked.get("apps", {}))
         booted = time.time() - time.monotonic()
         self._show_earlier_crashes(booted)
@@ -159,7 +162,7 @@ class UIData:
             "datacenter": self._datacenter,
             "ready": self._admin.ready(),
             "not_synced": self._admin.not_synced(),
-            "isolated": node.isolated,
+            "isolated": is_isolated(node, self._replaced),
             "started": round(self._started, 1),
             "now": round(time.time(), 1),
         }

@@ -218,6 +218,19 @@ async def test_with_raft_a_watcher_does_not_wait_for_a_query_to_a_former_leader(
         await hanging
 
 
+async def test_without_a_leader_each_watcher_searches_once_however_short_its_wait_is():
+    async with with_raft() as (a, group):
+        group.status.leader = ""
+        paths = [f"kv/a?index=5&wait={wait}" for wait in ("100ms", "5m", "5m")]
+        waiting = [asyncio.create_task(ask(a.address, path)) for path in paths]
+        await until(lambda: len(group.queries) == 3)
+        group.status.leader = "a"
+        await ask(a.address, "kv/b?index=5&wait=100ms")  # so the short wait is over
+        for query in group.queries[:3]:
+            query.set_exception(gossip.TimeoutExpired("no leader"))
+        assert all("No cluster leader" in each.text for each in await asyncio.gather(*waiting))
+
+
 async def test_with_raft_a_late_watcher_does_not_get_the_error_of_an_earlier_query():
     async with with_raft() as (a, group):
         early, late = [await watch(a, "kv/a?index=5") for _ in range(2)]

@@ -12,6 +12,7 @@ import gossip
 from gossip._runtime.handles import member_lists, sorted_members
 from gossip._serf.query_arguments import QueryParams
 from gossip._util.answering import share_work
+from gossip.members import TAGS_SLOT
 from tests.support.call_counts import python_calls
 from tests.support.invented_members import QUIET, alive, random_claim, receive
 from tests.support.nodes import PATIENT, serf_node
@@ -272,3 +273,15 @@ def test_sorted_members_equal_a_sorted_list_and_a_change_leaves_the_original(chu
         assert max(map(len, members._chunks)) < 2 * chunk
         sizes.add(len(model))
     assert {0, len(names)} <= sizes
+
+
+async def test_many_changes_are_read_at_once_and_filters_decode_no_tags():
+    async with serf_node("a", **QUIET) as node:
+        node.alive(role="web")
+        receive(node, *(alive(n, role=["web", "db"][n % 2], id=str(n)) for n in range(400)))
+        with python_calls() as called:
+            found = node.alive(role="web")
+        assert len(called) < 100
+        assert {TAGS_SLOT.__get__(one) for one in found} == {...}
+        assert found == fresh_alive(node, {"role": "web"}) != []
+        await node.close()

@@ -50,6 +50,9 @@ class SortedMembers:
     def of(cls, members: list[Member]) -> SortedMembers:
         return cls(_chunks_of(sorted(members, key=name_of)))
 
+    def __len__(self) -> int:
+        return self._starts[-1]
+
     def as_list(self) -> list[Member]:
         """All members. The caller must not modify the list."""
         if self._joined is None:

@@ -58,6 +58,23 @@ cpdef bint is_internal_tag(str tag, str text) except -1:
     return tag_is_internal(view_of(name), view_of(value))
 
 
+cdef bint find_tag(slice_t meta, slice_t wanted, slice_t* found, bint* exists) noexcept:
+    """Like `decode_tags`, for one tag. Returns False unless `meta` is a whole map of strings."""
+    cdef cursor_t c = cursor_of(meta)
+    cdef slice_t name, value
+    cdef uint64_t count = 0
+    cdef uint8_t magic = 0
+    exists[0] = False
+    if not (cursor_u8(&c, &magic) and magic == TAGS_MAGIC and msgpack_map(&c, &count)):
+        return False
+    for _ in range(count):
+        if not (msgpack_raw_whole(&c, &name) and msgpack_raw_whole(&c, &value)):
+            return False
+        if slice_equal(name, wanted):
+            found[0], exists[0] = value, not tag_is_internal(name, value)
+    return True
+
+
 cpdef dict decode_tags(meta, bint internal=False):
     cdef bytes data = meta if type(meta) is bytes else bytes(meta)
     cdef cursor_t c = cursor_of(view_of(data))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gossip._core import pack
+from gossip._core import member_of, pack, tag_values
 from gossip._serf.tags import decode_tags, encode_tags, internal_tags
 from gossip.errors import ArgumentError
 from tests.support.vectors import Vector, ids, load
@@ -89,3 +89,12 @@ def test_tags_that_do_not_fit_are_refused_with_serf_s_words() -> None:
 def test_tags_that_are_no_texts_are_refused() -> None:
     with pytest.raises(ArgumentError, match="UTF-8"):
         encode_tags({"k": "\ud800"})
+
+
+def test_one_tag_reads_as_among_all_tags() -> None:
+    twice = b"\xff\x83\xa2gs\xa12\xa1a\xa11\xa2gs\xa11", b"\xff\x83\xa2gs\xa11\xa1a\xc0\xa2gs\xa12"
+    odd = b"web", b"\xff\x82\xa1a\xa11\x91\x61\xa12", b"\xff\x82\xa1\xff\xa11\xa1a\xa1\xff"
+    for meta in (whole[:end] for whole in twice + odd for end in range(len(whole) + 1)):
+        for tag in "a", "gs", "role", "", "\udcff":
+            row = b"m", bytes(4), 1, meta, bytes(6), 0, 1, 0, False, False
+            assert tag_values([member_of(row, True)], tag) == [decode_tags(meta).get(tag)]

@@ -63,6 +63,30 @@ async def test_one_long_turn_of_the_host_lengthens_no_slice(loop):
     assert max(await loop.run(loop.work(1000), host=lambda turn: 50 * (turn == 5))) == about(0.5)
 
 
+@pytest.mark.parametrize("every", [2, 3, 8])
+@pytest.mark.parametrize(("urgent", "share"), [(False, 0.5), (True, 2)])
+async def test_work_keeps_its_share_beside_long_and_short_turns(loop, every, urgent, share):
+    work = loop.work(100_000, urgent=urgent)
+    turns = await loop.run(work, host=lambda turn: 10 * (turn % every == 0))
+    assert 0.7 * share < sum(turns) / (10 * len(turns) / every) < 1.1 * share
+
+
+async def test_a_host_that_was_busy_long_ago_lengthens_no_slice(loop):
+    pace = Pace(urgent=True)
+
+    async def burst():
+        pace.begin()
+        for _ in range(5000):
+            loop.spend()
+            if pace.is_over():
+                await pace.next_turn()
+
+    await loop.run(burst(), host=lambda turn: 5)
+    loop.spend(60_000)
+    loop.turns.clear()
+    assert max(await loop.run(burst())) == about(0.5)
+
+
 async def test_a_slice_has_a_longest_time(loop):
     assert max(await loop.run(loop.work(3000, longest=0.004), host=lambda turn: 50)) == about(4)
 

@@ -87,12 +87,13 @@ async def test_a_host_that_was_busy_long_ago_lengthens_no_slice(loop):
     assert max(await loop.run(burst())) == about(0.5)
 
 
-async def test_a_slice_has_a_longest_time(loop):
-    assert max(await loop.run(loop.work(3000, longest=0.004), host=lambda turn: 50)) == about(4)
+async def test_a_slice_has_a_longest_time(loop, monkeypatch):
+    monkeypatch.setattr(slices, "SLICE_ITEMS_MAX", 10_000)
+    assert max(await loop.run(loop.work(20_000), host=lambda turn: 500)) == about(50)
 
 
 async def test_urgent_work_gets_twice_the_hosts_time_beside_other_work(loop):
-    works = loop.work(2000), loop.work(5000, urgent=True, longest=0.001)
+    works = loop.work(2000), loop.work(5000, urgent=True)
     assert (await loop.run(*works, host=lambda turn: 4))[4] == about(1 + 8)
 
 
@@ -134,6 +135,22 @@ async def test_the_first_steps_of_tasks_count_as_part_of_their_slice(loop, step_
                 await pace.next_turn()
 
     assert max((await loop.run(start_all()))[2:]) < 0.5 + step_ms
+
+
+@pytest.mark.parametrize(("step_ms", "ms"), [(0.1, 5), (2, 25)])
+async def test_a_busy_loop_starts_cheap_tasks_by_count_and_costly_ones_by_time(loop, step_ms, ms):
+    async def step():
+        loop.spend(step_ms)
+
+    async def start_all():
+        pace, tasks = Pace(tasks_max=50), []
+        for _ in range(500):
+            pace.add_task()
+            tasks.append(asyncio.create_task(step()))
+            if pace.is_over():
+                await pace.next_turn()
+
+    assert (await loop.run(start_all(), host=lambda turn: 50))[5] == about(ms)
 
 
 async def test_callbacks_get_the_same_slices(loop):

@@ -10,7 +10,7 @@ from typing import Any
 from prometheus_client import Metric, generate_latest
 from prometheus_client.core import Sample
 
-from gossip._io.slices import Sliced
+from gossip._io.slices import Pace
 from gossip._util.text import printable
 
 STEP_SAMPLES = 25
@@ -22,7 +22,8 @@ _NAME = re.compile(r"[a-z0-9_]+")
 class MetricsPage:
     """The format wants the samples of a metric together, so the text is kept by metric."""
 
-    def __init__(self) -> None:
+    def __init__(self, pace: Pace) -> None:
+        self._pace = pace
         self._types: dict[str, str] = {}
         self._texts: dict[str, list[bytes]] = {}
 
@@ -32,8 +33,12 @@ class MetricsPage:
         Another release may report a metric with another type, or a name that the format does not
         allow. Such samples are left out, because Prometheus would refuse the whole page.
         """
-        pieces = Sliced(_pieces(families, labels))
-        for name, kind, text in [(it.name, it.type, _as_text(it)) async for it in pieces]:
+        written = []
+        for piece in _pieces(families, labels):
+            written.append((piece.name, piece.type, _as_text(piece)))
+            if self._pace.is_over():
+                await self._pace.next_turn()
+        for name, kind, text in written:
             if name not in self._types:
                 self._types[name], self._texts[name] = kind, [text]
             elif self._types[name] == kind:

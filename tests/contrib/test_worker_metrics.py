@@ -20,6 +20,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 import gossip
 import gossip.sim
+from gossip._io import slices
 from gossip.catalog import Services
 from gossip.cli.main import COMMANDS
 from gossip.contrib import _worker_metrics
@@ -222,12 +223,26 @@ async def test_a_scrape_in_the_smallest_slices_has_the_samples_of_the_collector(
     assert len(names) == len(set(names))
 
 
+@gossip.sim.test(seeds=1)
+async def test_a_scrape_reads_several_reports_in_one_slice(world, monkeypatch):
+    pauses, next_turn = [], slices.Pace.next_turn
+
+    def counted(pace):
+        pauses.append(pace)
+        return next_turn(pace)
+
+    first, *others = await Pool(world, declare).add(5)
+    monkeypatch.setattr(slices.Pace, "next_turn", counted)
+    assert len(by_worker(await scrape(first), "gossip_worker_up")) == 5
+    assert len(pauses) < len(others)
+
+
 async def test_a_page_lets_the_loop_run_between_the_samples_of_one_metric(monkeypatch):
     pause_after_each_item(monkeypatch.setattr)
     family = GaugeMetricFamily("sizes", "", labels=["number"])
     for number in range(10 * STEP_SAMPLES):
         family.add_metric([str(number)], number)
-    adding, turns = asyncio.create_task(MetricsPage().add([family])), 0
+    adding, turns = asyncio.create_task(MetricsPage(slices.Pace()).add([family])), 0
     while not adding.done():
         await asyncio.sleep(0)
         turns += 1
@@ -235,7 +250,7 @@ async def test_a_page_lets_the_loop_run_between_the_samples_of_one_metric(monkey
 
 
 async def test_a_page_leaves_out_what_would_spoil_it():
-    page = MetricsPage()
+    page = MetricsPage(slices.Pace())
     await page.add([GaugeMetricFamily("size", "", 1)], worker="a")
     await page.add([HistogramMetricFamily("size", "", [("+Inf", 1)], 1)], worker="b")
     with pytest.raises(ValueError, match="many"):

@@ -127,6 +127,8 @@ async def test_an_app_stays_down_when_another_takes_the_names_of_its_workers(mon
         await running.stop(old)
         found = (await running.verdict())["headline"]
         assert (found["kind"], found["names"]) == ("apps-down", ["shop"])
+        [lost] = (await running.verdict())["failed"]
+        assert (lost["app"], lost["why"]) == ("shop", {"cause": "crashed"})
         for each in await running.rows():
             assert each["shop"] == [("failed", killed.name, killed.child.pid)]
         await running.start("shop")

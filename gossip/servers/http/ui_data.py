@@ -21,6 +21,7 @@ from gossip._io.cleanup_steps import close_all
 from gossip._io.randomness import rng
 from gossip._io.slices import Pace, Sliced
 from gossip._io.tasks import cancel_and_wait, spawn
+from gossip._serf.crash_log import Crash
 from gossip._util.jsonable import to_jsonable
 from gossip.catalog import ANYTHING
 from gossip.events import InternalUpdate
@@ -129,7 +130,7 @@ class UIData:
             services=self._state.rows("services"),
             nodes=self._state.rows("nodes"),
             apps=apps,
-            lost={to_jsonable(name): int(it.at + booted) for name, it in roster.lost.items()},
+            lost={to_jsonable(name): self._lost(it, booted) for name, it in roster.lost.items()},
             findings=checked.get("findings", []),
             checked_at=checked_at,
             error=doctor.result.get("error", ""),
@@ -137,6 +138,13 @@ class UIData:
         )
         self.feed.set_replaced({*map(to_jsonable, roster.replaced)}, self._admin.catalog.look())
         return verdict(known)
+
+    def _lost(self, crash: Crash, booted: float) -> Row:
+        return {
+            "since": int(crash.at + booted),
+            "why": {"cause": "crashed"} if crash.has_ended else None,
+            "app": to_jsonable(self._admin.crashes.names.get(crash.app)),
+        }
 
     def _show_earlier_crashes(self, booted: float) -> None:
         """Gives the feed the crashes that this agent has only heard of, with their true times."""

@@ -29,7 +29,7 @@ class Known:
         agent: its own state.
         members, services, nodes: the tables of `UIFeed`.
         apps: the result of `app_view.overview`.
-        lost: the time of the failure of each worker that an app has lost. The table of members may
+        lost: `since`, `why` and `app` of each worker that an app has lost. The table of members may
             lack it, or have another process under its name.
         findings: those of the doctor, apart from the state of members and checks.
         checked_at: when the doctor began its last look; None before its first result.
@@ -47,7 +47,7 @@ class Known:
     checked_at: float | None = None
     error: str = ""
     reached: bool | None = None
-    lost: Mapping[str, float] = field(default_factory=dict)
+    lost: Mapping[str, Row] = field(default_factory=dict)
 
 
 def verdict(known: Known) -> Row:
@@ -115,7 +115,7 @@ def _of_agent(known: Known) -> Iterator[Row]:
 
 def _failed(known: Known) -> list[Row]:
     """The failed members and the lost workers, the latest first."""
-    rows = {name: {"name": name, "since": at, "why": None} for name, at in known.lost.items()}
+    rows = {name: {"name": name, **row} for name, row in known.lost.items()}
     for name, row in known.members.items():
         if row["status"] == "failed":
             rows[name] = {"name": name, "since": row["since"], "why": row["why"]}

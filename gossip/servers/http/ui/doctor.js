@@ -20,12 +20,12 @@ const ROWS = {
     linkTo("members", name, bdi(name)),
     problems.map(each => make("p", {}, problem(each))),
   ],
-  failed: ({ name, since, why }) => [
+  failed: ({ name, since, why, app }) => [
     mark("failed"),
     // Another process may have its name by now, or this agent has only heard of it.
     pool.members.get(name)?.status === "failed"
       ? linkTo("members", name, `${bdi(name)} has failed`)
-      : linkTo("apps", "", `${bdi(name)} has failed`),
+      : linkTo("apps", app ?? "", `Worker ${bdi(name)} of ${bdi(app ?? "an app")} has failed`),
     ago(since),
     make("p", {}, failure(why)),
   ],

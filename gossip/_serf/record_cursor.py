@@ -128,6 +128,11 @@ class Cursor:
         index: int = self._position[0]
         return index
 
+    @property
+    def prepares_snapshot(self) -> bool:
+        """Whether `look` lists or sorts. That ends, unlike catching up with a writer."""
+        return self._listing is not None and not (self.index and self._is_behind)
+
     def _read(self) -> list[Record | RecordDeleted]:
         """Reads a batch. A cursor that is too far behind starts again with a snapshot."""
         found = self._records().changes(

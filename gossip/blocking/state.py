@@ -66,7 +66,9 @@ class Followed(Writable):
 
         def begin() -> tuple[replicated_state.Watch, SyncIterator[Change]]:
             source = self._twin.watch(prefix)
-            return source, self._node._sync_iterator(source, "a change")
+            pipe = self._node._sync_iterator(source, "a change")
+            pipe.prepare = source._prepare_snapshot
+            return source, pipe
 
         return Watch(self._node, *self._node._portal.call(begin), timeout)
 

@@ -9,7 +9,7 @@ import gossip
 from gossip._io import slices
 from gossip._serf import record_cursor
 from tests.support.call_counts import python_calls
-from tests.support.nodes import SECONDS_MAX, serf_node
+from tests.support.nodes import SECONDS_MAX, blocking_node, serf_node
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.sockets
@@ -128,3 +128,24 @@ async def test_many_changes_wake_their_waiters_without_a_step_for_each():
         assert not waits[2].done()
         node.state["c/"] = b""
         await waits[2]
+
+
+@pytest.mark.parametrize("count", [1500, 7000])
+async def test_the_steps_of_a_snapshot_do_not_count_as_a_wait(count):
+    async with serf_node("a", state=True) as node:
+        node.state.shared.update({str(number): b"" for number in range(count)})
+        watch = node.state.shared.watch()
+        assert len((await watch.get(timeout=0)).records) == count
+        with pytest.raises(gossip.TimeoutExpired):
+            await watch.get(timeout=0)
+
+
+def test_a_blocking_watch_has_its_snapshot_at_once_and_keeps_what_it_has_read(monkeypatch):
+    monkeypatch.setattr(slices, "SLICE_ITEMS_MAX", 0)
+    with blocking_node("a", state=True) as node:
+        node.state.shared.update({str(number): b"" for number in range(3000)})
+        watch = node.state.shared.watch(timeout=0)
+        assert len(next(watch).records) == 3000
+        node.state.shared.update({str(number): b"new" for number in range(200)})
+        watch.get(timeout=SECONDS_MAX)
+    assert len([*watch]) == 199

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections import deque
-from collections.abc import AsyncIterator, Generator, Sized
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator, Sized
 from typing import Any, Generic, TypeVar, cast
 
 from gossip._io import clock, limits
@@ -20,6 +20,9 @@ class SyncIterator(Generic[T]):
     """Fetches items from an async iterator in batches, and delivers each to exactly one thread.
 
     If a thread stops waiting, because of a timeout or Ctrl-C, its item goes to the next reader.
+
+    Attributes:
+        prepare: work of the source that does not count towards a timeout.
     """
 
     def __init__(self, portal: Portal, source: AsyncIterator[T], what: str) -> None:
@@ -29,6 +32,7 @@ class SyncIterator(Generic[T]):
         self._ready: deque[T] = deque()
         self._source_ended = False
         self._lock = asyncio.Lock()
+        self.prepare: Callable[[], Awaitable[None]] | None = None
 
     @property
     def exhausted(self) -> bool:
@@ -74,6 +78,8 @@ class SyncIterator(Generic[T]):
     # On the loop.
 
     async def _fill(self, seconds: float | None) -> bool:
+        if self.prepare is not None:
+            await self.prepare()
         try:
             async with stall_tolerant_timeout(seconds), self._lock:
                 if not self._ready and not self._source_ended:

@@ -57,6 +57,7 @@ def verdict(known: Known) -> Row:
     A headline has a `kind`, and the facts that the page needs to word it.
     """
     failed = _failed(known)
+    unlisted = [it for it in known.lost if known.members.get(it, {}).get("status") != "failed"]
     concerns = [*_concerns(known, failed)]
     levels = {each["level"] for each in concerns}
     return {
@@ -65,6 +66,8 @@ def verdict(known: Known) -> Row:
         "apps": known.apps,
         "failed": failed[:FAILED_LISTED_MAX],
         "failed_count": len(failed),
+        "unlisted": unlisted[:FAILED_LISTED_MAX],
+        "unlisted_count": len(unlisted),
         "findings": known.findings,
         "checked_at": known.checked_at,
         "error": known.error,

@@ -57,13 +57,15 @@ class MoveChecks:
         """Removes a new entry that breaks its annotation, so that the next such call fails, too."""
         entries = self._entries
         try:
-            entries.codec.encode((own_key(entries.values, alias), value))
+            data = entries.codec.encode((own_key(entries.values, alias), value))
         except ArgumentError as error:
             entries.values.pop(alias, None)
             raise StateError(
                 f"the new entry {reprlib.repr(alias)} cannot move, and is removed: {error}. "
                 "Declare types that fit the entries, as in gossip.Entries[str, Room]()"
             ) from None
+        if len(data) > limits.VALUE_BYTES_MAX:
+            entries.checked_size(alias, data, limits.ENTRY_BYTES_MAX)
 
     def _check_aliases(self, key: bytes) -> int:
         """A function that is called with 7 may keep its entry under "7"."""

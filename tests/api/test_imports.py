@@ -41,6 +41,7 @@ def test_the_import_alone_loads_the_core_and_nothing_else() -> None:
         "gossip._core",
         "gossip._host",
         "gossip._host.interpreter_exit",
+        "gossip._host.preloading",
     }
     assert not modules & {"click", "rich", "fastapi", "prometheus_client"}
 

@@ -6,6 +6,7 @@ import gc
 import pytest
 
 import gossip
+from gossip._app.execution import django_connections
 from gossip._io.tasks import cancel_and_wait
 
 pytestmark = pytest.mark.sockets
@@ -19,7 +20,8 @@ async def objects_for_each_key(app, add, **settings):
         for _ in range(5):  # the callbacks of ended tasks
             await asyncio.sleep(0)
         gc.collect()
-        return len(gc.get_objects())
+        # How many nodes a context has depends on the addresses of its variables.
+        return sum(not type(each).__name__.startswith("hamt_") for each in gc.get_objects())
 
     async with gossip.Node(bind="127.0.0.1:0", seeds=[], **settings) as node, app.run(node):
         before = await count_after(range(COUNT))
@@ -36,7 +38,8 @@ def counter():
     return app, counts, add.at_owner
 
 
-async def test_a_task_has_at_most_ten_objects_more_than_one_of_asyncio():
+async def test_a_task_has_at_most_eight_objects_more_than_one_of_asyncio(monkeypatch):
+    monkeypatch.setattr(django_connections, "is_needed", lambda: False)  # other tests load Django
     (app, counts, add), started, bare = counter(), asyncio.Queue(), []
 
     @app.task(keys=counts)
@@ -53,7 +56,7 @@ async def test_a_task_has_at_most_ten_objects_more_than_one_of_asyncio():
         await started.get()
 
     ours = await objects_for_each_key(app, add_task)
-    assert ours - await objects_for_each_key(gossip.App("bare"), add_bare_task) <= 10
+    assert ours - await objects_for_each_key(gossip.App("bare"), add_bare_task) <= 8
     await cancel_and_wait(*bare)
 
 

@@ -204,11 +204,13 @@ async def test_the_total_counts_each_room_and_raises_the_error_of_a_worker():
     async def say(room: str, text: str) -> None:
         rooms[room] = [text]
 
+    many = await run(block("docs/functions.md", "sizes_of"), chat=chat, rooms=rooms)
     page = block("docs/functions.md", "count_rooms")
     names = await run(page, chat=chat, rooms=rooms, gossip=gossip)
     async with serf_node("web-1") as node, chat.run(node):
         for room in "abc":
             await say.at_owner(room, "hi")
+        assert await many["sizes_of"].at_all(["a", "z"]) == {"web-1": {"a": 1}}
         assert await names["total"]() == 3
         names["rooms"] = None  # makes the function raise
         with pytest.raises(gossip.RemoteError):

@@ -92,7 +92,7 @@ def _member_problems(node: gossip.Node, roster: Roster, now: float) -> Iterator[
     times = {name: crash.at for name, crash in roster.lost.items()}
     times |= {member.name: member.since for member in members if member.status == "failed"}
     failed = sorted(times, key=times.__getitem__, reverse=True)
-    if is_isolated(node, roster.replaced) and not any(each.is_blocked for each in roster.asked):
+    if is_isolated(node, roster.log) and not any(each.is_blocked for each in roster.asked):
         text = "no other member answers: this machine is cut off, or all others are down"
         yield gossip.Problem(now, "members", failed[0] if failed else "", text)
     elif failed:

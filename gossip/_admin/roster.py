@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from shlex import quote
 from typing import Protocol
@@ -50,6 +50,7 @@ class Roster:
         lost: the latest crash of each worker that an app has lost.
         replaced: the failed members whose crashes are history.
         problems: those of each app as a whole.
+        log: the crashes that were judged.
     """
 
     asked: list[Worker] = field(default_factory=list)
@@ -57,14 +58,27 @@ class Roster:
     lost: dict[str, Crash] = field(default_factory=dict)
     replaced: set[str] = field(default_factory=set)
     problems: dict[str, list[Problem]] = field(default_factory=dict)
+    log: CrashLog = field(default_factory=CrashLog)
 
 
-def is_isolated(node: gossip.Node, replaced: Collection[str]) -> bool:
-    """A node whose other members were all replaced or dismissed misses no answer."""
-    if not (node.isolated and replaced):
-        return node.isolated
+def is_isolated(node: gossip.Node, log: CrashLog) -> bool:
+    """A node whose other members were all replaced or dismissed misses no answer, whether or not it
+    still lists them."""
+    if not node.isolated:
+        return False
+    if log.has_lost_others or not log.apps() or any(map(log.has_open, log.apps())):
+        return True
     others = (it for it in node.members() if it.status != "left" and it.name != node.name)
-    return any(each.name not in replaced for each in others)
+    return not all(_is_history(log, each) for each in others)
+
+
+def _is_history(log: CrashLog, member: Member) -> bool:
+    """Whether this is a failed worker whose crashes are all settled."""
+    if member.status is not Status.FAILED or not (apps := served_digests(member)):
+        return False
+    crashes = [it for app in apps for it in log.of_worker(app, member.name)]
+    crashes += log.unlogged(member, time.monotonic())
+    return all(each.outcome is Outcome.SETTLED for each in crashes)
 
 
 async def find_workers(
@@ -137,11 +151,10 @@ async def learn(log: CrashLog, answers: Iterable[Worker]) -> None:
 
 
 def _crashes_in(report: Report, asked_at: float) -> Iterator[Crash]:
-    """A member may list a failed worker that it has not logged."""
+    """A member without a crash log still lists its failed workers."""
     yield from report.crashes or ()
-    logged = {each.name for each in report.crashes or ()}
-    for member, age in report.failed:
-        for crash in () if member.name in logged else crashes_of(member, asked_at - age):
+    for member, age in report.failed if report.crashes is None else ():
+        for crash in crashes_of(member, asked_at - age):
             is_outlived = crash.app in report.stopped
             yield crash._replace(outcome=Outcome.OUTLIVED) if is_outlived else crash
 
@@ -149,9 +162,8 @@ def _crashes_in(report: Report, asked_at: float) -> Iterator[Crash]:
 async def _learn_failed_members(log: CrashLog, members: Iterable[Member]) -> None:
     """A command has seen no event, and a node's events lag behind its members."""
     async for member in Sliced(each for each in members if each.status is Status.FAILED):
-        for crash in crashes_of(member, member.since or time.monotonic()):
-            if not log.of_worker(crash.app, crash.name):
-                log.add(crash)
+        for crash in log.unlogged(member, time.monotonic()):
+            log.add(crash)
 
 
 def _is_live(member: Member) -> bool:
@@ -169,10 +181,13 @@ def unsettled(log: CrashLog, only: str | None = None) -> list[Crash]:
 
 
 def _may_hang(log: CrashLog, live: Iterable[Member], only: str | None) -> dict[str, Member]:
-    """The failed workers whose processes may still run."""
+    """The failed workers whose processes may still run. A machine that is gone costs each look a
+    timeout, and its address may have a new owner."""
     crashes = [each for each in unsettled(log, only) if not each.has_ended]
     in_use = {each.address for each in live} if crashes else set()
+    hosts, since = {each.host for each in in_use}, time.monotonic() - limits.HANGING_SECONDS
     crashes = [each for each in crashes if each.address not in in_use]
+    crashes = [each for each in crashes if each.at > since or each.address.host in hosts]
     return {each.name: _as_member(each) for each in crashes[-limits.HANGING_MAX :]}
 
 
@@ -197,7 +212,7 @@ async def judge(log: CrashLog, members: Sequence[Member], answers: Sequence[Work
     """Asks nobody, so the answers may be those of an earlier `find_workers`. Settles the crashes
     that they show to be made good."""
     await _learn_failed_members(log, members)
-    roster = Roster()
+    roster = Roster(log=log)
     by_name = {each.member.name: each for each in answers if _is_live(each.member)}
     blocked = {each.member.address: each for each in answers if each.is_blocked}
     async for member in Sliced(members):
@@ -207,9 +222,7 @@ async def judge(log: CrashLog, members: Sequence[Member], answers: Sequence[Work
         await _settle(log, app, roster.apps.get(app, ()), blocked)
         await _add_lost(roster, log, app, blocked)
     async for member in Sliced(each for each in members if each.status is Status.FAILED):
-        apps = served_digests(member)
-        crashes = (it for app in apps for it in log.of_worker(app, member.name))
-        if apps and all(each.outcome is Outcome.SETTLED for each in crashes):
+        if _is_history(log, member):
             roster.replaced.add(member.name)
     for app, workers in roster.apps.items():
         name = log.names.get(app)

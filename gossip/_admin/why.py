@@ -29,7 +29,7 @@ _FACT_TEXTS = {
     "refuted": "proves that it is alive",
     "left": "has left",
     "reaped": "is forgotten",
-    "joined": "is back",
+    "joined": "has joined",
 }
 
 

@@ -19,7 +19,7 @@ from gossip._serf.limits import (
     CRASHES_REPORTED_MAX,
     WATCHED_WORKERS_MAX,
 )
-from gossip.members import Address, Member
+from gossip.members import Address, Member, Status
 
 NOTICE_SECONDS = 5.0
 """A replacement may start this long before the pool notices the crash."""
@@ -109,6 +109,7 @@ class _AppCrashes:
         self.names_at: dict[str, set[str]] = {}  # by host
         self.count = 0
         self.forgotten_at = -inf
+        self.dismissed_at: float | None = None
 
     def all(self) -> list[Crash]:
         crashes = [it for each in self.by_name.values() for it in each]
@@ -148,6 +149,7 @@ class CrashLog:
     Attributes:
         reconnect_timeout: for how long its node misses a failed member.
         names: the names of apps, by digest, as far as they are known.
+        has_lost_others: its node is isolated, and has reaped a failed member that was no worker.
         version: grows with each change.
         on_change: is called after each change.
     """
@@ -156,6 +158,7 @@ class CrashLog:
         """started: from when on the log gets the events of members."""
         self.reconnect_timeout = reconnect_timeout
         self.names: dict[str, str] = {}
+        self.has_lost_others = False
         self.version = 0
         self.on_change: Callable[[], object] = lambda: None
         self._started = started
@@ -200,6 +203,10 @@ class CrashLog:
             for each in self.of_worker(app, member.name):
                 self.settle(each)
 
+    def on_reaped_in_isolation(self, member: Member) -> None:
+        if member.status is not Status.LEFT and not served_channels(member.meta):
+            self.has_lost_others = True
+
     def _on_stopped(self, member: Member, apps: Iterable[str], began: float) -> None:
         for app in apps:
             self._settle_replaced(app, member, began)
@@ -231,6 +238,14 @@ class CrashLog:
         if crash.outcome is not Outcome.SETTLED:
             self.add(crash._replace(outcome=Outcome.SETTLED))
 
+    def dismiss(self, crashes: Iterable[Crash], now: float) -> None:
+        """Takes the crashes that an operator has settled."""
+        for crash in crashes:
+            known = [it for it in self.of_worker(crash.app, crash.name) if it.is_same(crash)]
+            if any(each.outcome is not Outcome.SETTLED for each in known):
+                self._apps[crash.app].dismissed_at = now
+            self.add(crash)
+
     def add_names(self, names: Iterable[str]) -> None:
         for name in names:
             if (app := app_digest(name)) not in self.names:
@@ -259,6 +274,21 @@ class CrashLog:
 
     def of_worker(self, app: str, name: str) -> list[Crash]:
         return [*self._apps[app].by_name.get(name, ())] if app in self._apps else []
+
+    def unlogged(self, member: Member, now: float) -> Iterator[Crash]:
+        """Those of a failed member's crashes for which no event has come. An earlier process may
+        have had its name."""
+        for crash in crashes_of(member, member.since or now):
+            known = self.of_worker(crash.app, crash.name)
+            is_forgotten = (
+                crash.app in self._apps and crash.at <= self._apps[crash.app].forgotten_at
+            )
+            if not is_forgotten and all(0 < it.incarnation < crash.incarnation for it in known):
+                yield crash
+
+    def dismissals(self) -> dict[str, float]:
+        """The time of the last one, by app."""
+        return {app: it.dismissed_at for app, it in self._apps.items() if it.dismissed_at}
 
     def has_open(self, app: str) -> bool:
         return any(each.outcome is Outcome.OPEN for each in self.of_app(app))

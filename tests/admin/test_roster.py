@@ -4,12 +4,13 @@ import json
 import time
 from dataclasses import replace
 from itertools import permutations
+from types import SimpleNamespace
 
 import pytest
 
 from gossip import Address, Status
 from gossip._admin import limits
-from gossip._admin.roster import judge, learn
+from gossip._admin.roster import find_workers, judge, learn
 from gossip._admin.workers import Worker, app_digest, app_digests, served_digests
 from gossip._runtime.remote.report_request import AppReport, Report, decode_crashes, encode_crashes
 from gossip._serf.crash_log import CrashLog, Outcome
@@ -162,6 +163,24 @@ async def test_a_newer_worker_that_stops_does_not_hide_one_that_hangs():
     answers = [pool.answer(pool.rows["b"], "serving"), hanging]
     roster = await judge(pool.log, [*pool.rows.values()], answers)
     assert [each.status_in(SITE) for each in roster.apps[SITE]] == ["serving", "blocked"]
+
+
+@pytest.mark.parametrize(
+    ("days", "host", "asked"),
+    [(0.5, "10.0.0.2", ["a"]), (2, "10.0.0.1", ["a"]), (2, "10.0.0.2", [])],
+)
+async def test_a_worker_is_not_asked_for_ever_if_its_machine_has_no_member(days, host, asked):
+    pool, failed = Pool("b"), []
+    pool.start("a", host=host)
+    pool.crash("a", has_ended=False, after=-days * 86400)
+
+    async def ask(members, _):
+        failed.extend(each.name for each in members if each.status == "failed")
+        return []
+
+    source = SimpleNamespace(log=pool.log, members=pool.rows.values, ask=ask, sends_reports=bool)
+    await find_workers(source)
+    assert failed == asked
 
 
 async def test_to_a_restarted_node_the_old_workers_do_not_look_like_replacements():

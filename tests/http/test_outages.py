@@ -1,5 +1,6 @@
 """What the web page, `gossip doctor` and `gossip app` say when real workers crash or hang."""
 
+import logging
 import signal
 import time
 
@@ -68,6 +69,11 @@ async def test_an_app_stays_down_through_the_agents_restart_until_it_is_dismisse
         }
         code, said = await running.run("app", "shop", "--dismiss")
         assert (code, len(said["dismissed"])) == (0, 2)
+        for _ in range(2):  # only the first has anything to dismiss
+            await running.verdict()
+            items = running.agent.page._state.rows("news").values()
+            assert [it["names"] for it in items if it["kind"] == "dismissed"] == [["shop"]]
+            await running.run("app", "shop", "--dismiss")
         await running.start_agent()
         assert ((await running.verdict())["level"], (await running.doctor())[0]) == (None, 0)
 
@@ -79,6 +85,34 @@ async def test_an_agent_whose_only_members_were_dismissed_is_not_cut_off(monkeyp
         assert ((await running.verdict())["level"], (await running.doctor())[0]) == ("FAIL", 1)
         await running.run("app", "shop", "--dismiss")
         assert ((await running.verdict())["level"], (await running.doctor())[0]) == (None, 0)
+
+
+@pytest.mark.parametrize(("other", "found"), [("worker", (None, 0)), ("agent", ("FAIL", 1))])
+async def test_reaping_does_not_change_whether_an_agent_is_cut_off(monkeypatch, other, found):
+    monkeypatch.setitem(SETTINGS, "reconnect_timeout", 8)
+    monkeypatch.setitem(SETTINGS, "reap_interval", 0.5)
+    async with site(monkeypatch, has_witness=other == "agent") as running:
+        workers = [await running.start("shop") for _ in range(3)]
+        if running.witness:
+            await running.witness.node.close()
+            running.witness = None
+        await running.kill(*workers)
+        await until(lambda: running.node.isolated and len(running.node.members()) == 1, 30)
+        await running.run("app", "shop", "--dismiss")
+        assert ((await running.verdict())["level"], (await running.doctor())[0]) == found
+
+
+async def test_a_witness_that_handles_no_events_reports_a_second_crash_of_a_name(monkeypatch):
+    monkeypatch.setattr(logging.getLogger("gossip"), "disabled", True)
+    bind, settings = f"{own_loopback()}:7900", {"topics": False, **SETTINGS}
+    async with site(monkeypatch, has_witness=False) as running:
+        await running.stop_agent()
+        async with node("plain", bind=bind, **settings) as plain:
+            monkeypatch.setattr(type(running), "node", plain)
+            for _ in range(2):
+                await running.kill(await running.start("shop"))
+                assert (await running.run("app", "shop"))[1]["apps"][0]["findings"]
+                assert len((await running.run("app", "shop", "--dismiss"))[1]["dismissed"]) == 1
 
 
 @pytest.mark.parametrize("outcome", [Outcome.OPEN, Outcome.OUTLIVED])

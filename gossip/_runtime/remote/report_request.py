@@ -77,8 +77,8 @@ class Report:
 def encode_request(
     key: str | None = None, crashes: Iterable[Crash] = (), names: Iterable[str] = ()
 ) -> bytes:
-    """key: one that the apps describe. The node first adds the crashes and the names of apps to its
-    log."""
+    """key: one that the apps describe. The node first adds the dismissed crashes and the names of
+    apps to its log."""
     return MARK + json.dumps({"key": key, **encode_crashes(crashes, names)}).encode()
 
 
@@ -156,12 +156,16 @@ def encode_response(
     return MARK + json.dumps(report | {"failed": _failed_rows(members)}, default=str).encode()
 
 
-def _failed_rows(members: Iterable[Member]) -> list[tuple[object, ...]]:
+def last_failed(members: Iterable[Member]) -> list[Member]:
+    """Those that a report lists."""
     failed = [each for each in members if each.status == "failed"]
-    failed.sort(key=lambda each: each.since)
+    return sorted(failed, key=lambda each: each.since)[-FAILED_REPORTED_MAX:]
+
+
+def _failed_rows(members: Iterable[Member]) -> list[tuple[object, ...]]:
     return [
         (each.name, str(each.address), each.meta.hex(), monotonic() - each.since, dict(each.tags))
-        for each in failed[-FAILED_REPORTED_MAX:]
+        for each in last_failed(members)
     ]
 
 

@@ -61,9 +61,9 @@ class UIData:
         self._has_synced = False
         self._younger: set[str] = set()  # members that have started after this agent
         self._has_met_older = False
-        self._replaced: set[str] = set()  # as of the last verdict
         self._shown_version = 0  # of the crash log
         self._shown_crashes: set[tuple[str, int]] = set()
+        self._shown_dismissals: dict[str, float] = {}
         self._is_in_doubt = asyncio.Event()
         self._members_changed = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
@@ -118,12 +118,11 @@ class UIData:
         checked = doctor.result.get("value", {})
         checked_at, answers = doctor.at if checked else None, doctor.memory.get("answers", ())
         roster = await judge(self._admin.crashes, self._admin.node.members(), answers)
-        self._replaced = roster.replaced
         agent = self._agent()
         reached = self._readings.ask("reached", "")[0].result if agent["isolated"] else {}
         apps = await app_view.overview(self._admin, roster, checked.get("apps", {}))
         booted = time.time() - time.monotonic()
-        self._show_earlier_crashes(booted)
+        self._show_crash_log(booted)
         known = Known(
             agent,
             members=self._state.rows("members"),
@@ -131,6 +130,7 @@ class UIData:
             nodes=self._state.rows("nodes"),
             apps=apps,
             lost={to_jsonable(name): self._lost(it, booted) for name, it in roster.lost.items()},
+            blocked={to_jsonable(it.member.name): it.pid for it in roster.asked if it.is_blocked},
             findings=checked.get("findings", []),
             checked_at=checked_at,
             error=doctor.result.get("error", ""),
@@ -146,8 +146,9 @@ class UIData:
             "app": to_jsonable(self._admin.crashes.names.get(crash.app)),
         }
 
-    def _show_earlier_crashes(self, booted: float) -> None:
-        """Gives the feed the crashes that this agent has only heard of, with their true times."""
+    def _show_crash_log(self, booted: float) -> None:
+        """Gives the feed the dismissals, and the crashes that this agent has only heard of, with
+        their true times."""
         log = self._admin.crashes
         if log.version != self._shown_version:
             self._shown_version = log.version
@@ -156,6 +157,9 @@ class UIData:
                 if each.at < self._began and key not in self._shown_crashes:
                     self._shown_crashes.add(key)
                     self.feed.add_earlier_failure(each.name, each.at + booted)
+            shown, self._shown_dismissals = self._shown_dismissals, log.dismissals()
+            for app, at in self._shown_dismissals.items() - shown.items():
+                self.feed.add_dismissal(log.names.get(app, ""), at + booted)
 
     def _predates_start(self, node: str, key: str) -> bool:
         return _internal.serf(self._admin.node).predates_start(node, key)
@@ -170,7 +174,7 @@ class UIData:
             "datacenter": self._datacenter,
             "ready": self._admin.ready(),
             "not_synced": self._admin.not_synced(),
-            "isolated": is_isolated(node, self._replaced),
+            "isolated": is_isolated(node, self._admin.crashes),
             "started": round(self._started, 1),
             "now": round(time.time(), 1),
         }

@@ -322,6 +322,9 @@ class UIFeed:
         """For one from before this agent's start."""
         self._add(at, "failed-earlier", node=name)
 
+    def add_dismissal(self, app: str, at: float) -> None:
+        self._add(at, "dismissed", to_jsonable(app))
+
     def _add_if_news(self, now: float, kind: str, name: str, node: str, **more: Any) -> bool:
         add = partial(self._add, now, kind, name, node, **more)
         is_news = self._is_news(to_jsonable(node))
@@ -346,7 +349,7 @@ class UIFeed:
         item = self._find_mergeable(now, (kind, reason), (name, node))
         if item is None:
             self._count += 1
-            row = {"at": round(now, 1), "kind": kind, "name": name, **more}
+            row = {"at": round(now, 3), "kind": kind, "name": name, **more}
             item = _Item(str(self._count), (kind, reason), row)
             self._recent.append(item)
             self._state.put("news", str(self._count - ITEMS_MAX), None)

@@ -31,6 +31,7 @@ class Known:
         apps: the result of `app_view.overview`.
         lost: `since`, `why` and `app` of each worker that an app has lost. The table of members may
             lack it, or have another process under its name.
+        blocked: the PID of each blocked worker, if it is known.
         findings: those of the doctor, apart from the state of members and checks.
         checked_at: when the doctor began its last look; None before its first result.
         error: why the doctor has no result.
@@ -48,6 +49,7 @@ class Known:
     error: str = ""
     reached: bool | None = None
     lost: Mapping[str, Row] = field(default_factory=dict)
+    blocked: Mapping[str, int | None] = field(default_factory=dict)
 
 
 def verdict(known: Known) -> Row:
@@ -68,6 +70,7 @@ def verdict(known: Known) -> Row:
         "failed_count": len(failed),
         "unlisted": unlisted[:FAILED_LISTED_MAX],
         "unlisted_count": len(unlisted),
+        "blocked": known.blocked,
         "findings": known.findings,
         "checked_at": known.checked_at,
         "error": known.error,

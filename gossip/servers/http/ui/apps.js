@@ -134,7 +134,9 @@ function lead({ name, level, workers, live_workers, functions }) {
       make(
         "p",
         {},
-        `${count(live_workers, "worker")} on ${count(machines, "machine")}.`,
+        live_workers
+          ? `${count(live_workers, "worker")} on ${count(machines, "machine")}.`
+          : "No worker runs.",
         silent.length > 0 && ` The numbers leave out ${list(silent)}, without a report.`,
       ),
     ),

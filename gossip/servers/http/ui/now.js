@@ -103,7 +103,12 @@ const news = new Rows(
 
 /** The services to display, with the reasons for their failures. */
 function summaries() {
-  const explained = each => ({ ...each, reasons: reasons(each, pool.members) })
+  const explained = each => ({
+    ...each,
+    reasons: reasons(each, pool.members),
+    // The catalog defers the failure of an agent.
+    since: each.cut_off === "failed" ? pool.members.get(each.node)?.since : each.since,
+  })
   return [...pool.services]
     .map(([key, row]) => ({ ...row, key, instances: Object.values(row.instances).map(explained) }))
     .sort((a, b) => a.rank[0] - b.rank[0] || a.rank[1] - b.rank[1] || (a.key < b.key ? -1 : 1))

@@ -65,6 +65,10 @@ export function failure(why) {
   return `No answer to ${bdi(why.by)}${others}${time}.`
 }
 
+/** What is known of a worker that accepts connections, but does not answer. */
+export const blocked = pid =>
+  `Its event loop is blocked, or its process${pid ? `, PID ${pid},` : ""} is stopped.`
+
 /** A check that does not pass, with its reason. It has no marks of `bdi`, so it can be cut. */
 export function problem({ name, type, output, notes }) {
   if (type === "maintenance") return `In maintenance: ${notes}`
@@ -91,8 +95,10 @@ export function joining({ address, label, encrypted, datacenter }) {
   if (label) words.push("--label", quoted(label))
   if (datacenter !== "dc1") words.push("--datacenter", quoted(datacenter))
   const isLocal = /^(127\.|\[::1\])/.test(address)
-  // On a free port, an agent adds the port to its name, which would else be that of this one.
-  words.push("--bind", isLocal ? quoted(address.replace(/\d+$/, "0")) : "ITS-ADDRESS")
+  // On this machine the port is taken. An agent that takes a free one adds a suffix to its name,
+  // which would else be that of this one.
+  const place = isLocal ? address : address.replace(/.*:/, "ITS-IP:")
+  words.push("--bind", quoted(`${place} or free`))
   if (encrypted) words.push("--key-file KEY-FILE")
   else if (!isLocal) words.push("--plaintext")
   return words.join(" ")
@@ -115,6 +121,7 @@ export function item({ kind, names, services, nodes, count: many, text, why }) {
   const titles = {
     started: ["new", "This agent started", "It has not seen what happened before."],
     "failed-earlier": ["failed", `${who} failed`, "That was before this agent started."],
+    dismissed: ["left", `The failed workers of ${names[0] ? what : "an app"} were dismissed`],
     joined: ["alive", `${who} joined`],
     left: ["left", `${who} left`],
     failed: ["failed", `${who} failed`, many === 1 ? failure(why) : together],

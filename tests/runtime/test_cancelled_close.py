@@ -8,7 +8,7 @@ import pytest
 from gossip._io import limits
 from gossip.contrib.httpx import AsyncTransport
 from gossip.servers.http.wan.hops import WanForwarder
-from tests.http.test_gateway_connections import used_gateway
+from tests.support.fake_gateway import used_gateway
 from tests.support.http_client import server
 from tests.support.mesh_pool import services
 from tests.support.nodes import serf_node

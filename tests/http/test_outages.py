@@ -222,10 +222,12 @@ async def test_a_member_that_returns_without_its_service_has_only_joined(monkeyp
             await b.node.close()
         await until(lambda: running.witness.node.member("b").status == "failed")
         await running.start_agent()
-        await until(lambda: running.agent.page._has_synced)
-        restarted = node("b", running.witness.node, bind=bind, state_restart_grace=3, **SETTINGS)
+        page = running.agent.page
+        await until(lambda: page._has_synced and "witness" in page._state.rows("members"))
+        # The old record reaches the agent by anti-entropy, which takes some seconds.
+        restarted = node("b", running.witness.node, bind=bind, state_restart_grace=12, **SETTINGS)
         async with restarted, Services(restarted) as b:
-            rows = running.agent.page._state.rows("services")
+            rows = page._state.rows("services")
             await until(lambda: "web" in rows)
             assert [each["since"] for each in rows["web"]["instances"].values()] == [None]
             await until(lambda: "web" not in rows)

@@ -11,6 +11,7 @@ import pytest
 
 import gossip
 from gossip._app.entries.stored.group import StoredGroup
+from gossip._app.entries.task_use import TaskUse
 from gossip._app.tasks.keys import Keys
 from gossip._store.model import model_at
 from tests.app import untidy
@@ -258,7 +259,8 @@ async def test_untidy_tasks_lose_no_entry_and_bring_none_back(world, form):
     await untidy_tasks(world, form)
 
 
-def cancel_the_task_after_the_store_has_answered(patch):
+def let_the_task_assign_while_its_deletion_is_saved(patch):
+    patch(TaskUse, "may_assign", lambda _: True)
     patch(StoredGroup, "_cancel_tasks_if_deleted", lambda *_: None)
 
 
@@ -267,7 +269,7 @@ def cancel_the_task_after_the_store_has_answered(patch):
     ("plant", "symptom"),
     [
         (untidy.save_the_emptied_dict, "lost: the rows"),
-        (cancel_the_task_after_the_store_has_answered, "deleted entries are back"),
+        (let_the_task_assign_while_its_deletion_is_saved, "deleted entries are back"),
     ],
     ids=lambda each: getattr(each, "__name__", ""),
 )

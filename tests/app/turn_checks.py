@@ -38,4 +38,8 @@ class TurnChecker:
 
 
 def take_no_turns(patch):
-    patch(turns.Turns, "__init__", lambda self: turns.KeySemaphore.__init__(self, 1000))
+    def allow_many(self):
+        turns.KeySemaphore.__init__(self, 1000)
+        self.unstarted = None
+
+    patch(turns.Turns, "__init__", allow_many)

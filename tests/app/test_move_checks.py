@@ -10,7 +10,7 @@ import pytest
 
 import gossip
 from gossip._app import limits
-from gossip._app.values.entry_codec import EntryCodec
+from gossip._app.entries.move_checks import MoveChecks
 from tests.app.pool import Pool, on, story_test
 
 VALUES = {
@@ -105,6 +105,7 @@ async def test_beside_a_task_the_call_only_warns(world, caplog):
 async def test_an_entry_that_has_grown_too_large_only_warns(world, caplog, monkeypatch):
     monkeypatch.setattr(limits, "ENTRY_BYTES_MAX", 50_000)
     worker = await with_a_user(world)
+    monkeypatch.setattr(limits, "VALUE_BYTES_MAX", 20_000)
     await on(worker, worker.put.at_owner("ada", "page"))
     assert "cannot hand over the entry 'ada'" in caplog.text
 
@@ -116,8 +117,14 @@ async def test_after_a_burst_only_samples_are_encoded_and_they_fail_no_reader(
     monkeypatch.setattr(limits, "CHECK_BURST_BYTES", 150_000)
     monkeypatch.setattr(limits, "CHECK_BYTES_PER_CALL", 5_000)
     encoded = []
-    encode = EntryCodec.encode_to_move
-    monkeypatch.setattr(EntryCodec, "encode_to_move", lambda *it: encoded.append(1) or encode(*it))
+    create = MoveChecks.__init__
+
+    def count_encodings(self, *arguments):
+        create(self, *arguments)
+        encode = self._encode
+        self._encode = lambda *it: encoded.append(1) or encode(*it)
+
+    monkeypatch.setattr(MoveChecks, "__init__", count_encodings)
     worker = await with_a_user(world)
     for _ in range(45):
         await on(worker, worker.put.at_owner("ada", "page"))

@@ -30,6 +30,7 @@ class MoveChecks:
         self, entries: LocalEntries, running: Mapping[bytes, int], tasks: Mapping[bytes, int]
     ) -> None:
         self._entries = entries
+        self._encode = entries.codec.converter.encode_leniently
         self._running = running
         self._tasks = tasks
         self._debt = 0  # the bytes that were encoded beyond the allowance of the calls so far
@@ -38,24 +39,29 @@ class MoveChecks:
     def after_call(self, key: bytes, argument: object, is_new: bool) -> None:
         """Raises StateError. Work that still runs may remove the value again, so only the last call
         for the key is checked."""
-        users = self._running[key]
-        value = self._entries.values.get(argument, _MISSING)
-        if is_new and users == 1 and value is not _MISSING:
-            self._require_declared_types(argument, value)
+        if is_new and self._running[key] == 1 and argument in self._entries.values:
+            self._require_declared_types(argument)
         elif self._debt > limits.CHECK_BURST_BYTES:
             self._debt -= limits.CHECK_BYTES_PER_CALL
             self._has_skipped = True
-        elif users == 1 or users == 1 + self._tasks.get(key, 0):
-            if value is _MISSING:
+        elif (users := self._running[key]) == 1 or users == 1 + self._tasks.get(key, 0):
+            if (value := self._entries.values.get(argument, _MISSING)) is _MISSING:
                 size = self._check_aliases(key) if is_new else 0
             else:
-                size = self._check(key, argument, value)
-            debt = self._debt + size - limits.CHECK_BYTES_PER_CALL
-            self._debt = debt if debt > 0 else 0
+                try:  # each call passes here, so the usual entry runs no further Python code
+                    size = len(self._encode((argument, value), self._entries.codec.warn))
+                except Exception:
+                    size = 0
+                if not 0 < size <= limits.VALUE_BYTES_MAX:
+                    size = self._check(key, argument, value)
+            if self._debt or size > limits.CHECK_BYTES_PER_CALL:
+                self._debt = max(0, self._debt + size - limits.CHECK_BYTES_PER_CALL)
 
-    def _require_declared_types(self, alias: object, value: object) -> None:
+    def _require_declared_types(self, alias: object) -> None:
         """Removes a new entry that breaks its annotation, so that the next such call fails, too."""
         entries = self._entries
+        if (value := entries.values.get(alias, _MISSING)) is _MISSING:
+            return  # a thread has just removed it
         try:
             data = entries.codec.encode((own_key(entries.values, alias), value))
         except ArgumentError as error:

@@ -11,12 +11,13 @@ from gossip._io.tasks import cancel_and_wait
 
 pytestmark = pytest.mark.sockets
 
-COUNT = 200
+COUNT = 800  # asyncio may keep a hundred cancelled timers, which must not show in the mean
 
 
 async def objects_for_each_key(app, add, **settings):
     async def count_after(keys):
-        await asyncio.gather(*(add(f"key {number}") for number in keys))
+        for number in keys:  # one by one, or a thread might still hold a whole batch
+            await add(f"key {number}")
         for _ in range(5):  # the callbacks of ended tasks
             await asyncio.sleep(0)
         gc.collect()
